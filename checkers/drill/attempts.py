@@ -28,10 +28,10 @@ class Attempts(NamedTuple):
     """Operations that had a planned start, in the order of their real start.
 
     Attributes:
-        end: that of the history if the operation is still open.
-        is_unserved: it failed for lack of service, and not because of a conflict or a refusal.
+        end: the time of the completion, or the end of the history if the operation is still open.
+        is_unserved: the operation failed for lack of service, and not because of a conflict or a refusal.
         accounts: a row for each operation; a short row repeats its accounts.
-        ids, amounts: those of a transfer; 0 for a read.
+        ids, amounts: the id and the amount of a transfer; 0 for a read.
     """
 
     due: Longs
@@ -50,7 +50,7 @@ class Attempts(NamedTuple):
 
 
 def attempts_of(history: History, f: str, workload: NamesAccounts) -> Attempts:
-    """Return the operations named ``f`` that were due at some time, which leaves out the audit."""
+    """Return the operations named ``f`` that had a planned start. The reads of the audit have none."""
     calls = calls_of(history, f)
     ops = list(history.ops_at(calls.invoked))
     is_planned = [type(op.value.get(DUE)) is int and 0 <= op.value[DUE] <= op.time for op in ops]
@@ -63,8 +63,8 @@ def attempts_of(history: History, f: str, workload: NamesAccounts) -> Attempts:
     for at in np.flatnonzero(~is_ok).tolist():
         last = history.op(int(calls.completed[at])) if calls.completed[at] >= 0 else ops[at]
         is_unserved[at] = lacked_service(last, int(end[at] - start[at]))
-    used = [workload.keys_used_by(op)[f == READ] for op in ops]
+    used = [read if f == READ else written for written, read in map(workload.keys_used_by, ops)]
     width = max(map(len, used), default=1)
-    accounts = np.array([(list(each) * width)[:width] for each in used], np.int64).reshape(-1, width)
+    accounts = np.array([(list(keys) * width)[:width] for keys in used], np.int64).reshape(-1, width)
     due, ids, amounts = (np.array([op.value.get(name, 0) for op in ops], np.int64) for name in (DUE, "id", "amount"))
     return Attempts(due, start, end, is_ok, calls.outcome == INFO_CODE, is_unserved, accounts, ids, amounts)

@@ -35,19 +35,19 @@ from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Entry, Started
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Row, Table
 
-_MOST_DUE: Final = 1_000_000  # payments that never began; each one takes memory
+_MOST_DUE: Final = 1_000_000  # the most payments that were due but never began; each takes memory
 _CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was
 
 
 class DrillChecker:
     """Puts the ``Table`` of a drill into the details of its verdict, from the history and the record alone.
 
-    The verdict is unknown if a row is, if a row that the user named did not run, or if the record is damaged or cut.
+    The verdict is unknown if a row is unknown, a row that the user named did not run, or the record is damaged or cut.
 
     Args:
         entries: ``DRILL.read(...)``.
         workload: names the accounts of each operation.
-        balance: that of each account at first; only a disaster needs it.
+        balance: the initial balance of each account; only a disaster needs it.
     """
 
     name = DRILL_CHECKER
@@ -112,21 +112,21 @@ class _Drill:
                 writes[name] = self._down(self._payments, self._times(name))
             except NoFigures as reason:
                 rows[name] = Row(name, "unknown", str(reason))
-        courses = [self._course(name, writes.get(name)) for name in record.started]
-        for name, period in zip(record.started, periods_of(courses), strict=True):
+        row_times = [self._row_times(name, writes.get(name)) for name in record.started]
+        for name, period in zip(record.started, periods_of(row_times), strict=True):
             if name in writes:
                 rows[name] = self._measured(name, writes[name], (0, NEVER) if name in DISASTERS else period)
             if name in DISASTERS and record.struck:
                 rows[name] = with_aftermath(rows[name], self._history, record, self._audit, balance)
-        first_start = min((each.time for each in record.started.values()), default=NEVER)
-        look = next((each for each in reversed(record.looks) if each.time <= first_start), None)
+        first_start = min((started.time for started in record.started.values()), default=NEVER)
+        placement = next((snapshot for snapshot in reversed(record.snapshots) if snapshot.time <= first_start), None)
         table = Table(
             self._begin.payments,
             list(rows.values()),
             self._baseline,
-            accounts=len(look.of_accounts) if look else 0,
-            regions=len(set(look.of_accounts)) if look else 0,
-            all_regions=look.total if look else 0,
+            accounts=len(placement.of_accounts) if placement else 0,
+            regions=len(set(placement.of_accounts)) if placement else 0,
+            all_regions=placement.total if placement else 0,
             lost=self._money.lost(0, NEVER),
         )
         return msgspec.structs.replace(table, remarks=self._remarks_on(table))
@@ -137,7 +137,7 @@ class _Drill:
         return Row(name, "unknown", self._record.damage or "the drill ended before this failure")
 
     def _times(self, name: str) -> FailureTimes:
-        """Return the course of a failure that has started. Raises NoFigures."""
+        """Return the times of a failure that has started. Raises NoFigures."""
         record = self._record
         started, ended = record.started[name], record.ended.get(name)
         if ended is None or ended.time > self._end:
@@ -147,10 +147,10 @@ class _Drill:
         usual = self._baseline
         if usual and (why_not := why_no_baseline(usual.due, usual.failed, self._begin.payments)):
             raise NoFigures(why_not)
-        limit = min((each.time for each in record.started.values() if each.time > started.time), default=self._end)
+        limit = min((other.time for other in record.started.values() if other.time > started.time), default=self._end)
         times = times_of(started, ended, max(limit, ended.time), self._nemesis)
         accounts = np.concatenate((self._payments.accounts.ravel(), self._reads.accounts.ravel()))
-        if not record.looks or accounts.max(initial=0) >= len(record.looks[0].of_accounts):
+        if not record.snapshots or accounts.max(initial=0) >= len(record.snapshots[0].of_accounts):
             raise NoFigures("the record does not say in which regions the accounts lie")
         if not ((self._payments.start >= times.start) & (self._payments.start < times.end)).any():
             raise NoFigures("no payment began during this failure")
@@ -158,10 +158,10 @@ class _Drill:
 
     def _down(self, attempts: Attempts, times: FailureTimes) -> Downtime:
         near = attempts.where((attempts.end >= times.start - _CONTEXT_NS) & (attempts.start < times.limit))
-        regions = regions_of(near, self._record.looks, times.start, times.end)
+        regions = regions_of(near, self._record.snapshots, times.start, times.end)
         return (down_until_recovered if self._is_final else measure_down)(regions, times, patience_of(self._baseline))
 
-    def _course(self, name: str, writes: Downtime | None) -> tuple[int, int, int]:
+    def _row_times(self, name: str, writes: Downtime | None) -> tuple[int, int, int]:
         """Return when a row started, when the cluster had recovered, and when the row ended."""
         ended = self._record.ended.get(name)
         end = ended.time if ended else NEVER
@@ -177,7 +177,7 @@ class _Drill:
         service = self._load.service(*span)
         in_doubt, committed = self._money.in_doubt(*period)
         whole = ended.whole
-        lead = min([times.start, *(each.since for each in record.links)])  # the prelude of a disaster
+        lead = min([times.start, *(link.since for link in record.links)])  # the prelude of a disaster
         return Row(
             name,
             "measured",
@@ -207,7 +207,7 @@ class _Drill:
                 failed = f"{baseline.failed:,} of {count(baseline.due, 'payment')} failed"
                 found.append(f"Even without a fault, the rate was not kept: {failed}.")
             limits = self._load.limits(*self._usual_time, self._record.strains)
-            found += [f"In the baseline, {lower_first(each)}" for each in limits]
+            found += [f"In the baseline, {lower_first(limit)}" for limit in limits]
         if table.lost is None:
             found.append(f"Losses are unknown, because {self._audit.doubt}.")
         elif table.lost.count and not self._record.struck:

@@ -13,16 +13,16 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.table import Down, Seconds
 
 _LATE: Final = 3 * SECOND  # an outage that begins so long after its fault gets a remark
-_COARSE_S: Final = 5.0  # and so does a blind spot of this length
+_COARSE_S: Final = 5.0  # a region with no proof of service for so long gets a remark
 
 
 class Downtime(NamedTuple):
-    """The column with what it rests on.
+    """The column ``down``, with the outages from which it was computed.
 
     Attributes:
         of_regions: the outages of single regions.
         outages: the times in which any region was down.
-        times: those of the failure. The fault had taken effect when its first outage was proven, at the latest.
+        times: the times of the failure. ``effect`` is moved earlier if an outage proves that the fault acted sooner.
     """
 
     down: Down
@@ -32,14 +32,14 @@ class Downtime(NamedTuple):
 
     @property
     def end(self) -> int:
-        """When the last outage was over, or the row; the start of the fault if there was none."""
+        """The end of the last outage, but at most the end of the row; the start of the fault if there was no outage."""
         return min(self.outages[-1].back, self.times.end) if self.outages else self.times.start
 
 
 def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) -> Downtime:
     """Measure from the start of a fault until all regions serve again, and go on doing so.
 
-    That is the end of the last outage that begins while the fault lasts, even if there was service before it. An outage
+    The downtime ends with the last outage that begins during the fault, even if there was service before it. An outage
     that begins with the repair or later only adds its own length: the time in between was no cost of the failure. A
     failure of many steps has no single start, so all its outages count in this way.
 
@@ -50,25 +50,25 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     if not of_regions:
         unseen = max(region.longest_unproven(times.start, times.end) for region in regions) / SECOND
         return Downtime(Down("none", Seconds(0.0, unseen), unseen=unseen), [], [], times)
-    times = times._replace(effect=max(min(times.effect, *(each.proven for each in of_regions)), times.start))
+    times = times._replace(effect=max(min(times.effect, *(outage.proven for outage in of_regions)), times.start))
     seen = overlapping_joined(of_regions)
-    outages = overlapping_joined([_until_all_serve(each, regions, times) for each in seen])
+    outages = overlapping_joined([_until_all_serve(outage, regions, times) for outage in seen])
     early, late = _early_and_late(outages, times)
-    lengths = [_length(each, times) for each in late]
+    lengths = [_length(outage, times) for outage in late]
     if early:
         lengths.append((early[-1].last - times.effect, min(early[-1].back, times.limit) - times.start))
     if seen[-1].back > times.limit:
         state = "never"
-    elif any(each.back > times.repair for each in _early_and_late(of_regions, times)[0]):
+    elif any(outage.back > times.repair for outage in _early_and_late(of_regions, times)[0]):
         state = "until-repair"
     else:
         state = "failover"
     total = seconds(sum(max(least, 0) for least, _ in lengths), sum(most for _, most in lengths))
     # The times without a known outage.
-    begins = [*([] if early else [times.start]), *(each.last for each in (*early[-1:], *late))]
-    ends = [*(each.proven for each in late), times.end]
+    begins = [*([] if early else [times.start]), *(outage.last for outage in (*early[-1:], *late))]
+    ends = [*(outage.proven for outage in late), times.end]
     unseen = max(region.longest_unproven(*span) for span in zip(begins, ends, strict=True) for region in regions)
-    affected = len(frozenset[int]().union(*(each.regions for each in outages)))
+    affected = len(frozenset[int]().union(*(outage.regions for outage in outages)))
     return Downtime(Down(state, total, affected, unseen / SECOND), of_regions, outages, times)
 
 
@@ -82,7 +82,9 @@ def _early_and_late(outages: Sequence[Outage], times: FailureTimes) -> tuple[lis
     """Separate the outages that count from the start of the fault, and those that count by their own length."""
     # A payment that began just before the repair may be the first to meet an outage that the repair has caused.
     border = -NEVER if times.has_steps else times.repair - min(SHORTEST, (times.repair - times.start) // 2)
-    return [each for each in outages if each.onset < border], [each for each in outages if each.onset >= border]
+    return [outage for outage in outages if outage.onset < border], [
+        outage for outage in outages if outage.onset >= border
+    ]
 
 
 def _length(outage: Outage, times: FailureTimes) -> tuple[int, int]:
@@ -95,12 +97,12 @@ def remarks_on(downtime: Downtime) -> list[str]:
     early, late = _early_and_late(downtime.outages, times)
 
     def together(outages: Sequence[Outage]) -> str:
-        lengths = [seconds(*_length(each, times)) for each in outages]
-        return f"{sum(each.least for each in lengths):.1f} to {sum(each.most for each in lengths):.1f} s"
+        lengths = [seconds(*_length(outage, times)) for outage in outages]
+        return f"{sum(length.least for length in lengths):.1f} to {sum(length.most for length in lengths):.1f} s"
 
     found = []
     if times.has_steps and late:
-        longest = together([max(late, key=lambda each: _length(each, times)[1])])
+        longest = together([max(late, key=lambda outage: _length(outage, times)[1])])
         which = f"there were {len(late)}, and the longest" if len(late) > 1 else "the only one"
         found.append(f"Down adds up the outages of all steps: {which} took {longest}.")
     elif times.has_steps:

@@ -20,14 +20,14 @@ class NoFigures(Exception):
 
 
 class FailureTimes(NamedTuple):
-    """The course of one failure.
+    """The times of one failure.
 
     Attributes:
         start, effect: the fault took effect between these times.
-        repair, repaired: it lost its effect between these. After many steps, both are the end of the last one.
-        end: that of the row.
+        repair, repaired: the fault lost its effect between these times. With ``has_steps``, both are the end.
+        end: the end of the row.
         limit: the start of the next failure; later successes prove nothing about this one.
-        has_steps: it hits one server after the other, and ends by itself.
+        has_steps: the failure hits one server after the other, and ends by itself.
     """
 
     start: int
@@ -40,7 +40,7 @@ class FailureTimes(NamedTuple):
     nodes: tuple[str, ...] = ()
 
     def after_fault(self, earliest: int, latest: int) -> Seconds:
-        """Return how long after the fault something happened, if that was between two times."""
+        """Return how long after the fault something happened, given the bounds for its time."""
         return seconds(earliest - self.effect, latest - self.start)
 
 
@@ -50,7 +50,7 @@ def seconds(least: int, most: int) -> Seconds:
 
 
 def times_of(started: Started, ended: Ended, limit: int, nemesis: Sequence[Op]) -> FailureTimes:
-    """Return the course of a failure, given all operations of the nemesis.
+    """Return the times of a failure, given all operations of the nemesis.
 
     Raises:
         NoFigures: its fault was not verified or not repaired.

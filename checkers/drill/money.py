@@ -13,12 +13,12 @@ from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.table import Transfers
 
-_IDS: Final = 100  # that are listed
+_IDS: Final = 100  # the most ids of transfers that a row lists
 _BEFORE_NS: Final = 5 * SECOND  # a fault can destroy what was acknowledged just before it
 
 
 class Money:
-    """The payments of a drill, with what the audit says of them. Without a complete audit, the answers are None."""
+    """The payments of a drill, with what the audit found of them. A figure that needs a complete audit may be None."""
 
     def __init__(self, payments: Attempts, audit: Audit) -> None:
         self._payments = payments
@@ -47,7 +47,7 @@ def periods_of(rows: Sequence[tuple[int, int, int]]) -> list[tuple[int, int]]:
     ``rows`` has, in order, when each one started, when the cluster had recovered, and when the row ended. A period
     begins a few seconds before its row, but not before the recovery from the previous one.
     """
-    recovered = [0, *(each for _, each, _ in rows)]
+    recovered = [0, *(recovery for _, recovery, _ in rows)]
     begins = [min(max(start - _BEFORE_NS, last), start) for (start, _, _), last in zip(rows, recovered, strict=False)]
     limits = [*begins[1:], *(end for _, _, end in rows[-1:])]
     return [(begin, min(end, limit)) for begin, (_, _, end), limit in zip(begins, rows, limits, strict=True)]

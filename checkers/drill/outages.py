@@ -2,15 +2,15 @@
 
 The record proves only two things. A success proves that all its regions served at some time between its start and its
 end. An attempt that failed for lack of service, or that waited for long, proves that one of its regions did not serve
-at some time after its start; it is a *witness*. Where nothing was begun, nothing is known.
+at some time after its start; it is a *witness*. Nothing is known about a time without attempts.
 
-An outage of a region is a time without a success there, whose witnesses span at least ``SHORTEST``. It is none if
+An outage of a region is a time without a success there, whose witnesses span at least ``SHORTEST``. It is no outage if
 
 - it has fewer than ``FEWEST`` witnesses while other regions serve, as when a lock blocks one account;
 - a longer outage of another region explains the witnesses, because a transfer touches two regions;
-- its witnesses succeeded, and in one of their regions all payments before or after it took about as long: that is slow.
+- its witnesses succeeded, and one of their regions was about as slow before or after that time.
 
-It lasts until ``FEWEST`` payments in a row have succeeded, and ends with the first of them.
+An outage lasts until ``FEWEST`` payments in a row have succeeded, and ends with the first of them.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ class Outage(NamedTuple):
     """A time in which a region, or several, did not serve.
 
     Attributes:
-        served: the start of the last success before it; it cannot have begun earlier.
+        served: the start of the last success before the outage, which cannot have begun earlier.
         onset: the start of its first witness.
-        proven: when it had certainly begun.
-        last: the start of its last witness; it ended later.
-        back: the first end of a success that began after ``last``; it had ended by then. ``NEVER`` if there is none.
+        proven: the time by which the outage had certainly begun.
+        last: the start of its last witness; the outage ended later.
+        back: the first end of a success that began after ``last``, or ``NEVER``. The outage was over by then.
         regions: the numbers of the regions.
     """
 
@@ -109,18 +109,18 @@ class Region:
         return _least(self._latency[first : max(last, first + FEWEST)])
 
 
-def regions_of(attempts: Attempts, looks: Sequence[Regions], begin: int, end: int) -> list[Region]:
-    """Return the regions with accounts between two times. ``looks`` is in order, and not empty.
+def regions_of(attempts: Attempts, snapshots: Sequence[Regions], begin: int, end: int) -> list[Region]:
+    """Return the regions that held accounts between two times. ``snapshots`` must be in order, and not empty.
 
     If regions split or merge meanwhile, each group of accounts that stays together counts as a region. An attempt
-    counts for a group if they shared a region under every look that can have been true while it ran.
+    counts for a group if it touched the group's region in every snapshot that may have held while the attempt ran.
     """
-    starts = [-NEVER, *(each.since for each in looks[1:])]
-    ends = [*(each.time for each in looks[1:]), NEVER]
-    maps: list[tuple[Longs, int, int]] = []  # the region of each account, and when that can have been so
-    for look, first, last in zip(looks, starts, ends, strict=True):
+    starts = [-NEVER, *(snapshot.since for snapshot in snapshots[1:])]
+    ends = [*(snapshot.time for snapshot in snapshots[1:]), NEVER]
+    maps: list[tuple[Longs, int, int]] = []  # the region of each account, and the span in which that may hold
+    for snapshot, first, last in zip(snapshots, starts, ends, strict=True):
         if last >= begin and first <= end:
-            region_of = np.array(look.of_accounts, np.int64)
+            region_of = np.array(snapshot.of_accounts, np.int64)
             if maps and np.array_equal(maps[-1][0], region_of):
                 maps[-1] = (region_of, maps[-1][1], last)
             else:
@@ -169,9 +169,9 @@ class _Silence(NamedTuple):
         """Remove the witnesses that succeeded and touched a region in which all payments took about as long."""
         length = self.tried_for()
         slow = [
-            each.own
-            for each in regions
-            if length <= _SLOW * max(each.fastest_before(self.begin, length), each.fastest_after(self.end, length))
+            region.own
+            for region in regions
+            if length <= _SLOW * max(region.fastest_before(self.begin, length), region.fastest_after(self.end, length))
         ]
         is_slow = self.region.is_ok[self.witnesses] & _is_among(self.region.own[self.witnesses], slow)
         return self._replace(witnesses=self.witnesses[~is_slow])
@@ -191,19 +191,22 @@ def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int)
     """
     all_ends = np.sort(np.concatenate([region.ok_ends for region in regions]))
     silences = [
-        each for region in regions for each in _silences(region, begin, end, patience) if each.is_outage(all_ends)
+        silence
+        for region in regions
+        for silence in _silences(region, begin, end, patience)
+        if silence.is_outage(all_ends)
     ]
     kept: list[_Silence] = []
     for silence in sorted(silences, key=_Silence.tried_for, reverse=True):
         if _unexplained(silence, kept).is_outage(all_ends):
             kept.append(silence)
-    kept.sort(key=lambda each: each.begin)
+    kept.sort(key=lambda silence: silence.begin)
     found: list[Outage] = []
     for region in regions:
-        own = _without_slowness([each for each in kept if each.region is region], regions, all_ends)
-        others = [each.region.own[each.witnesses] for each in kept if each.region is not region]
+        own = _without_slowness([silence for silence in kept if silence.region is region], regions, all_ends)
+        others = [silence.region.own[silence.witnesses] for silence in kept if silence.region is not region]
         is_failure = region.is_unserved & (region.start < end) & ~_is_among(region.own, others)
-        found += _until_steady(region, [each.outage() for each in own], region.start[is_failure])
+        found += _until_steady(region, [silence.outage() for silence in own], region.start[is_failure])
     return sorted(found)
 
 
@@ -211,7 +214,7 @@ def _silences(region: Region, begin: int, end: int, patience: int) -> Iterator[_
     marks = np.concatenate(([begin], region.ok_ends[region.ok_ends > begin], [NEVER]))
     for at in np.flatnonzero((np.diff(marks) >= SHORTEST) & (marks[:-1] < end)).tolist():
         first, last = int(marks[at]), int(marks[at + 1])
-        # An attempt that a later one has overtaken says nothing: it hangs at the old leader, or at a lock.
+        # An attempt proves nothing if a later attempt has already succeeded: it hangs at the old leader, or at a lock.
         among = np.arange(*np.searchsorted(region.start, (region.served_before(first) + 1, min(last, end))))
         starts, ends = region.start[among], region.end[among]
         allowed = max(patience, min(2 * region.fastest_after(last, SHORTEST), (last - first) // 2))
@@ -220,14 +223,14 @@ def _silences(region: Region, begin: int, end: int, patience: int) -> Iterator[_
 
 
 def _unexplained(silence: _Silence, longer: Sequence[_Silence]) -> _Silence:
-    """Remove the witnesses of those outages of other regions in which this region has been seen to serve."""
+    """Remove the witnesses that a ``longer`` silence explains, if this region served during that silence."""
     region = silence.region
     explained = [
-        each.region.own[each.witnesses]
-        for each in longer
-        if each.begin < silence.end
-        and each.end > silence.begin
-        and region.served_after(each.onset() + each.patience) + SHORTEST <= each.end
+        other.region.own[other.witnesses]
+        for other in longer
+        if other.begin < silence.end
+        and other.end > silence.begin
+        and region.served_after(other.onset() + other.patience) + SHORTEST <= other.end
     ]
     return silence._replace(witnesses=silence.witnesses[~_is_among(region.own[silence.witnesses], explained)])
 
@@ -237,7 +240,10 @@ def _is_among(attempts: Longs, groups: Sequence[Longs]) -> Mask:
 
 
 def _without_slowness(silences: Sequence[_Silence], regions: Sequence[Region], all_ends: Longs) -> list[_Silence]:
-    """Remove the silences of a region that are only slowness. If an outage follows at once, that made them seem so."""
+    """Remove the silences of a region that are only slowness.
+
+    Keep a silence that an outage follows at once, because that outage makes the region look slow.
+    """
     kept: list[_Silence] = []
     for silence in reversed(silences):
         if (kept and kept[-1].begin - silence.end < SHORTEST) or silence.without_slow(regions).is_outage(all_ends):
@@ -269,7 +275,7 @@ def _successes(times: Longs, begin: int, end: int) -> int:
 def overlapping_joined(outages: Sequence[Outage]) -> list[Outage]:
     """Return the times in which at least one region was down, in order."""
     found: list[Outage] = []
-    for outage in sorted(outages, key=lambda each: each.onset):
+    for outage in sorted(outages, key=lambda outage: outage.onset):
         if found and outage.onset <= found[-1].back:
             found[-1] = found[-1].joined(outage)
         else:

@@ -1,4 +1,4 @@
-"""The record of a drill, sorted by the kind of entry, and checked for what cannot be true."""
+"""The record of a drill, sorted by the kind of entry, and checked for contradictions."""
 
 from __future__ import annotations
 
@@ -26,16 +26,17 @@ _RATES: Final = (1e-6, 1e6)  # payments a second
 
 
 class DrillRecord:
-    """The entries up to the first damage. Those of failures are listed by their names.
+    """The entries before the first damaged one. ``started``, ``ended`` and ``skipped`` are keyed by the failure.
 
     Attributes:
+        snapshots: the regions and leaders of the accounts, after each change.
         damage: why the record is not whole, as a phrase; empty if no damage was seen.
     """
 
     def __init__(self, entries: Iterable[Entry]) -> None:
         self.begin: Begin | None = None
         self.baseline: Baseline | None = None
-        self.looks: list[Regions] = []
+        self.snapshots: list[Regions] = []
         self.events: list[Event] = []
         self.strains: list[Strain] = []
         self.started: dict[str, Started] = {}
@@ -63,10 +64,10 @@ class DrillRecord:
                 _require("a wrong baseline", not self.baseline and 0 <= entry.start < entry.end)
                 self.baseline = entry
             case Regions():
-                first, last = (self.looks[0], self.looks[-1]) if self.looks else (entry, entry)
+                first, last = (self.snapshots[0], self.snapshots[-1]) if self.snapshots else (entry, entry)
                 is_whole = 0 < len(entry.of_accounts) == len(first.of_accounts)
                 _require("a wrong list of regions", is_whole and max(last.time, entry.since) <= entry.time)
-                self.looks.append(entry)
+                self.snapshots.append(entry)
             case Event():
                 self.events.append(entry)
             case Strain():
@@ -80,12 +81,12 @@ class DrillRecord:
         match entry:
             case State():
                 _require(
-                    "states out of order", max([entry.since, *(each.time for each in self.states[-1:])]) <= entry.time
+                    "states out of order", max([entry.since, *(state.time for state in self.states[-1:])]) <= entry.time
                 )
                 self.states.append(entry)
             case Apart():
                 _require(
-                    "links out of order", max([entry.since, *(each.time for each in self.links[-1:])]) <= entry.time
+                    "links out of order", max([entry.since, *(link.time for link in self.links[-1:])]) <= entry.time
                 )
                 self.links.append(entry)
             case Struck():

@@ -16,7 +16,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.records.drill.entries import Strain
 from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Second, Service
 
-_SAMPLES: Final = {0.5: 10, 0.99: 100}  # that each quantile needs
+_SAMPLES: Final = {0.5: 10, 0.99: 100}  # the least number of samples for each quantile
 _NOTABLE_SHARE: Final = 0.01  # of the payments; more than this would change p99
 _DEAD_SHARE: Final = 0.5  # of the payments; if more fail without a fault, an outage looks like the baseline
 _LATE_NS: Final = 100 * MILLISECOND
@@ -49,7 +49,7 @@ class Load:
         return self._payments.where((self._payments.due >= begin) & (self._payments.due < end))
 
     def service(self, begin: int, end: int) -> Service:
-        """Count the payments that were due in a period, wherever they ended. Latencies count from the planned start."""
+        """Count the payments that were due in a period, whenever they ended. Latencies count from the planned start."""
         begun = self._due_in(begin, end)
         due = max(len(self._planned(begin, end)), len(begun.due))
         took = (begun.end - begun.due)[begun.is_ok] / SECOND
@@ -62,7 +62,7 @@ class Load:
     def curve(self, start: int, end: int, outages: Sequence[Outage], lead_ns: int = 0) -> list[Second]:
         """Return each whole second from just before a fault's ``start``, or from ``lead_ns`` earlier, to ``end``.
 
-        An outage is of one region.
+        Each of the ``outages`` must be that of a single region.
         """
         before_s = _CURVE_BEFORE_S + min(lead_ns // SECOND, _CURVE_S)
         shown = self._due_in(start - before_s * SECOND, end)
@@ -72,14 +72,18 @@ class Load:
             begun = shown.where((shown.due >= begin) & (shown.due < begin + SECOND))
             took = (begun.end - begun.due)[begun.is_ok]
             due = max(len(self._planned(begin, begin + SECOND)), len(begun.due))
-            down = {each.regions for each in outages if max(each.onset, start) < begin + SECOND and each.last >= begin}
+            down = {
+                outage.regions
+                for outage in outages
+                if max(outage.onset, start) < begin + SECOND and outage.last >= begin
+            }
             points.append(Second(at, due, len(took), int(took.max()) / SECOND if len(took) else None, len(down)))
         return points
 
     def limits(self, begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
         """Return a sentence for each sign that the figures of a period show the limits of the test itself.
 
-        A payment that began late or never is blamed on stuck clients if as many were open as ever, else on the harness.
+        If a payment began late or never, blame stuck clients if the open payments were at their peak, else the harness.
         """
         found = strained(begin, end, strains)
         begun, planned = self._due_in(begin, end), self._planned(begin, end)
@@ -98,24 +102,24 @@ class Load:
 
 def strained(begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
     """Return a sentence if the machine or the harness had no CPU left in more than a quarter of a period."""
-    after = [each for each in strains if each.time > begin]
-    own = after[: sum(each.time < end for each in after) + 1]
+    after = [strain for strain in strains if strain.time > begin]
+    own = after[: sum(strain.time < end for strain in after) + 1]
     found = []
-    if (busy := sum(each.idle < _LEAST_IDLE for each in own)) > len(own) / 4:
+    if (busy := sum(strain.idle < _LEAST_IDLE for strain in own)) > len(own) / 4:
         found.append(f"The machine was a limit: it had almost no idle CPU for {busy / len(own):.0%} of the time.")
-    if (busy := sum(each.harness > _MOST_HARNESS for each in own)) > len(own) / 4:
+    if (busy := sum(strain.harness > _MOST_HARNESS for strain in own)) > len(own) / 4:
         found.append(f"{HARNESS_LIMIT}: it used a whole core for {busy / len(own):.0%} of the time.")
     return found
 
 
 def patience_of(baseline: Service | None) -> int:
-    """Return after how many ns without an answer a payment has waited for more than ordinary work."""
+    """Return the time in ns after which a payment without an answer counts as blocked, and not merely as slow."""
     usual = baseline and (baseline.p99 or baseline.p50)
     return min(max(round(2 * (usual or 0) * SECOND), _LEAST_PATIENCE_NS), SHORTEST)
 
 
 def has_failures(service: Service) -> bool:
-    """Whether so many payments failed that p99 would be that of a failed one."""
+    """Whether so many payments failed that p99 would be the latency of a failed payment."""
     return service.failed > _NOTABLE_SHARE * service.due
 
 
@@ -132,7 +136,7 @@ def why_no_baseline(due: int, failed: int, rate: float) -> str:
 
 
 def flattering_p99(service: Service, baseline: Service | None) -> list[str]:
-    """Return a sentence if p99 looks as good as ever only because the failed payments have no latency."""
+    """Return a sentence if p99 looks as good as the baseline's only because the failed payments have no latency."""
     if not has_failures(service) or service.p99 is None or (baseline and service.p99 > 2 * (baseline.p99 or 0)):
         return []
     return [f"p99 leaves out the {service.failed / service.due:.0%} of the payments that failed."]

@@ -22,8 +22,8 @@ _SILENCES_PD: Final = ("pd-dies", "pd-cut-off", "zone-lost")
 _OF_FAULT: Final = ("The fault took effect", "The fault was repaired")
 _OF_DISASTER: Final = ("The servers were lost", "The recovery had ended")
 _OF_STEPS: Final = ("The first step began", "The last step ended")
-_OUTAGES: Final = 8  # that are listed
-_SLACK_S: Final = 1.0  # for the vote, the report to PD, and the looks at PD
+_OUTAGES: Final = 8  # the most outages that a row lists
+_SLACK_S: Final = 1.0  # for the vote, the report to PD, and the polls of PD
 
 _TICK: Final = "raftstore.raft-base-tick-interval"
 _TICKS: Final = "raftstore.raft-election-timeout-ticks"
@@ -54,7 +54,7 @@ class _Settings:
         return ", ".join(f"{name} = {printable(self._texts[name], 40)}" for name in names) if fits else ""
 
     def election(self, wait: Seconds) -> str:
-        """A follower waits from the leader's last heartbeat, for between one and two timeouts."""
+        """Explain a region's election. A follower waits one to two timeouts after the leader's last heartbeat."""
         if timeout := self._value(_SIMULATED):
             return self._if_within(wait, timeout, 2 * timeout, _SIMULATED)
         tick, ticks = self._value(_TICK), self._value(_TICKS)
@@ -62,15 +62,15 @@ class _Settings:
         return self._if_within(wait, low * tick, high * tick, _TICK, _TICKS)
 
     def pd_election(self, wait: Seconds) -> str:
-        """The lease is renewed after a third of its time, and an election of PD's etcd may come first."""
+        """Explain PD's election. PD renews its lease after a third of its time, and etcd may have to elect first."""
         lease = self._value(_LEASE)
         return self._if_within(wait, lease * 2 / 3, lease + 2 * self._value(_PD_ELECTION), _LEASE, _PD_ELECTION)
 
     def eviction(self, wait: Seconds) -> str:
-        """The slow score must reach 100, and a heartbeat must bring it to PD."""
-        each = _ROUND * self._value(_INSPECT)
+        """Explain an eviction. The slow score must reach 100, and a heartbeat must report it to PD."""
+        round_s = _ROUND * self._value(_INSPECT)
         return self._if_within(
-            wait, (_ROUNDS - 1) * each, (_ROUNDS + 1) * each + self._value(_STORE_HEARTBEAT), _INSPECT
+            wait, (_ROUNDS - 1) * round_s, (_ROUNDS + 1) * round_s + self._value(_STORE_HEARTBEAT), _INSPECT
         )
 
 
@@ -78,10 +78,10 @@ def steps_of(started: Started, record: DrillRecord, downtime: Downtime) -> list[
     """Return what happened after the start of a fault, in order. PD reports an election a moment after it happened."""
     times = downtime.times
     settings = _Settings(record.begin.settings if record.begin else {})
-    events = [each for each in record.events if times.start < each.time <= times.end]
+    events = [event for event in record.events if times.start < event.time <= times.end]
     first, last = _OF_STEPS if times.has_steps else _OF_DISASTER if record.recovered else _OF_FAULT
     steps = [
-        *(_step_of(each, started.failure, times, settings) for each in events),
+        *(_step_of(event, started.failure, times, settings) for event in events),
         *(() if times.has_steps else _leader_steps(started.failure, record, times, settings)),
         *_client_steps(downtime),
         *_state_steps(record, times),
@@ -110,28 +110,28 @@ def _state_steps(record: DrillRecord, times: FailureTimes) -> Iterator[Step]:
 
 def _leader_steps(failure: str, record: DrillRecord, times: FailureTimes, settings: _Settings) -> Iterator[Step]:
     """Yield when the first and the last accounts had left the failed stores, if that was before the repair."""
-    before = [each for each in record.looks if each.time <= times.start]
+    before = [snapshot for snapshot in record.snapshots if snapshot.time <= times.start]
     held = _accounts_led(before[-1], times.nodes) if before else set[int]()
     if not held:
         return
     regions = count(len({before[-1].of_accounts[account] for account in held}), "region")
     left = held
-    for look in record.looks:
-        if times.start < look.time <= times.repair and left:
-            still = left & _accounts_led(look, (*times.nodes, None))
+    for snapshot in record.snapshots:
+        if times.start < snapshot.time <= times.repair and left:
+            still = left & _accounts_led(snapshot, (*times.nodes, None))
             if still != left and (left == held or not still):
                 which = "the last of " if left != held else "the first of " if still else ""
-                at = times.after_fault(look.since, look.time)
+                at = times.after_fault(snapshot.since, snapshot.time)
                 is_evicted = any(
-                    each.kind == "evicted" and times.start < each.time <= look.time for each in record.events
+                    event.kind == "evicted" and times.start < event.time <= snapshot.time for event in record.events
                 )
                 setting = settings.election(at) if failure in _SILENCES_STORE and not is_evicted else ""
                 yield Step(f"PD reported a new leader for {which}the {regions} that the fault had hit", at, setting)
             left = still
 
 
-def _accounts_led(look: Regions, nodes: tuple[str | None, ...]) -> set[int]:
-    return {account for account, region in enumerate(look.of_accounts) if look.leaders.get(region) in nodes}
+def _accounts_led(snapshot: Regions, nodes: tuple[str | None, ...]) -> set[int]:
+    return {account for account, region in enumerate(snapshot.of_accounts) if snapshot.leaders.get(region) in nodes}
 
 
 def _client_steps(downtime: Downtime) -> Iterator[Step]:
@@ -139,8 +139,8 @@ def _client_steps(downtime: Downtime) -> Iterator[Step]:
     for outage in downtime.outages[:_OUTAGES]:
         if outage.served > times.effect:
             yield Step("Writes began to fail or to wait", times.after_fault(outage.served, outage.proven))
-        parts = [each for each in downtime.of_regions if outage.onset <= each.onset <= outage.last]
-        first = min(parts, key=lambda each: each.back)
+        parts = [part for part in downtime.of_regions if outage.onset <= part.onset <= outage.last]
+        first = min(parts, key=lambda part: part.back)
         if first.back < outage.last:
             yield Step(
                 "The clients' first success in a region that was down", times.after_fault(first.last, first.back)

@@ -39,8 +39,8 @@ class Page(NamedTuple):
     """A page of the audit.
 
     Attributes:
-        position: that of its completion.
-        strange: the keys that it found and that are neither an account nor well-formed evidence.
+        position: the position of the page's completion in the history.
+        strange: the keys on the page that are neither an account nor well-formed evidence.
         closed: after a forced recovery, the even accounts with their balances; otherwise None.
     """
 
@@ -53,14 +53,14 @@ class Audit(NamedTuple):
     """What the audit has found. Without ``pages`` it proves nothing: no transfer is then lost or found.
 
     Attributes:
-        doubt: why it is not complete, as a phrase; empty if it is.
+        doubt: why the audit is not complete, as a phrase; empty if it is.
         ts: the timestamp at which it read.
         evidence: a row for each entry: the account, the id of the transfer, the change of the balance, and the
             position of the page.
         is_expected: for each entry, whether it is the debit or the credit of a transfer in the history.
         transfers: all transfers, in the order of their ids. The remaining attributes have an entry for each.
-        is_owed: it was acknowledged before the audit began.
-        is_closed: it came before a forced recovery, so the promise of that recovery decides whether it may be lost.
+        is_owed: the transfer was acknowledged before the audit began.
+        is_closed: the transfer came before a forced recovery, whose promise decides whether it may be lost.
     """
 
     doubt: str
@@ -82,7 +82,7 @@ class Audit(NamedTuple):
 
     @property
     def is_complete(self) -> bool:
-        """Whether it has read everything, after the last transfer. Otherwise ``lost`` and ``found`` may be too few."""
+        """Whether the audit read everything after the last transfer. If not, ``lost`` and ``found`` may lack ids."""
         return not self.doubt
 
     @property

@@ -4,7 +4,7 @@
 - ``half-transfer``: it has left the evidence of its debit or of its credit, but not both.
 - ``refused-but-executed``: it has failed for certain, and has left evidence.
 - ``unexpected-evidence``: no transfer of the history has written this entry.
-- ``wrong-balance``: a balance is not the first one plus the evidence of its account.
+- ``wrong-balance``: a balance is not the initial balance plus the evidence of its account.
 """
 
 from __future__ import annotations
@@ -50,17 +50,17 @@ class AuditChecker:
         found = FoundAnomalies()
         if not audit.pages:
             return found.verdict(self.name, audit.doubt, shortfall=True)
-        tell = _Narrator(history, audit)
+        narrator = _Narrator(history, audit)
         is_shown = audit.has_debit | audit.has_credit
         is_judged = ~_dropped_by_client(history, audit, context) & ~audit.is_closed
-        found.add_all("lost-transfer", np.flatnonzero(audit.is_owed & ~is_shown & is_judged), tell.lost)
-        found.add_all("half-transfer", np.flatnonzero(audit.is_torn & is_judged), tell.half)
+        found.add_all("lost-transfer", np.flatnonzero(audit.is_owed & ~is_shown & is_judged), narrator.lost)
+        found.add_all("half-transfer", np.flatnonzero(audit.is_torn & is_judged), narrator.half)
         has_failed = audit.transfers.outcome == FAIL_CODE
-        found.add_all("refused-but-executed", np.flatnonzero(has_failed & is_shown), tell.refused)
-        found.add_all("unexpected-evidence", np.flatnonzero(~audit.is_expected), tell.unexpected)
+        found.add_all("refused-but-executed", np.flatnonzero(has_failed & is_shown), narrator.refused)
+        found.add_all("unexpected-evidence", np.flatnonzero(~audit.is_expected), narrator.unexpected)
         strange = [(page.position, key) for page in audit.pages for key in page.strange]
-        found.add_all("unexpected-evidence", strange, tell.strange)
-        found.add_all("wrong-balance", self._wrong_balances(history, audit), tell.wrong_balance)
+        found.add_all("unexpected-evidence", strange, narrator.strange)
+        found.add_all("wrong-balance", self._wrong_balances(history, audit), narrator.wrong_balance)
 
         is_lost = np.isin(audit.ids, audit.lost)
         money = int(history.fields["amount"][audit.transfers.invoked[is_lost]].sum())
@@ -78,7 +78,7 @@ class AuditChecker:
         return verdict
 
     def _wrong_balances(self, history: HistoryLike, audit: Audit) -> list[list[int]]:
-        """Return the page, the account, the balance and the right one wherever the evidence contradicts it."""
+        """Return the page, the account, the found and the expected balance of each account whose balance is wrong."""
         evidence = audit.evidence
         is_known = (evidence[:, ACCOUNT] >= 0) & (evidence[:, ACCOUNT] < self._accounts)
         right = np.full(self._accounts, self._balance, np.int64)
@@ -94,7 +94,7 @@ class AuditChecker:
 def _dropped_by_client(history: HistoryLike, audit: Audit, context: CheckContext) -> Mask:
     """Mark the transfers of which tikv-client has dropped writes. The checker of half commits reports these."""
     half = read_back(history).half if blame_client(context)[1] else []
-    return np.isin(audit.ids, history.rows["writer"][[each.missing[0] for each in half]])
+    return np.isin(audit.ids, history.rows["writer"][[commit.missing[0] for commit in half]])
 
 
 class _Narrator:

@@ -15,21 +15,21 @@ Row = tuple[int, ...]
 
 
 class Difference(NamedTuple):
-    """What an answer got wrong, as words that follow the name of the query, and the account if it is about one."""
+    """An error in an answer. ``words`` follow the name of the query; ``account`` is the affected one, if any."""
 
     words: str
     account: int | None = None
 
 
 def compare(query: Query, part: Part, accounts: Accounts) -> Difference | None:
-    """Return the first thing in which an answer differs from the accounts; None if it is right."""
+    """Return the first difference between an answer and the accounts; None if the answer is right."""
     numbers = _selected(query, part, accounts)
     if query.adds_up:
         got = [sum(row[column] for row in part.rows) for column in (0, 1)]
-        right = [len(numbers), sum(accounts[each].balance for each in numbers)]
+        right = [len(numbers), sum(accounts[number].balance for number in numbers)]
         words = f"found {got[1]:,} in {count(got[0], 'account')}, but there were {right[1]:,} in {right[0]:,}"
         return None if got == right else Difference(words)
-    rows = [(each, accounts[each].balance, accounts[each].version) for each in numbers]
+    rows = [(number, accounts[number].balance, accounts[number].version) for number in numbers]
     if query.kind == "index":
         return _compare_rows([row[::-1] for row in part.rows], [row[:2] for row in rows])
     if query.kind == "lookup":  # in any order; the store fetches only the rows that it leads
@@ -41,8 +41,8 @@ def compare(query: Query, part: Part, accounts: Accounts) -> Difference | None:
 
 def _selected(query: Query, part: Part, accounts: Accounts) -> list[int]:
     """Return the accounts that the answer must cover, in its order."""
-    low, high = (TABLE_PREFIX + bytes.fromhex(each) for each in part.span)
-    bounds = [bound for each in query.ranges for bound in each]
+    low, high = (TABLE_PREFIX + bytes.fromhex(bound) for bound in part.span)
+    bounds = [bound for pair in query.ranges for bound in pair]
     found: list[tuple[bytes, int]] = []
     for number, account in accounts.items():
         is_in_range = bisect_right(bounds, account.balance if query.uses_index else number) % 2
@@ -57,7 +57,8 @@ def _compare_rows(got: list[Row], right: list[Row]) -> Difference | None:
     """Compare rows that begin with their account."""
     if got == right:
         return None
-    extra, missing = (list((Counter(one) - Counter(other)).elements()) for one, other in ((got, right), (right, got)))
+    extra = list((Counter(got) - Counter(right)).elements())
+    missing = list((Counter(right) - Counter(got)).elements())
     instead = {row[0]: row for row in missing}
     for row in extra:
         if other := instead.get(row[0]):

@@ -47,7 +47,7 @@ class Tally(msgspec.Struct, omit_defaults=True):
         answers: the answers that they consist of.
         pages, batched, cached, chunks: how many answers were a page, batched, a hit of the cache, or in chunks.
         looked_up: the rows that stores have fetched for index lookups.
-        in_doubt: the selects that were not judged, because too many transfers had an unknown outcome.
+        in_doubt: the number of selects that were not judged, because too many transfers had an unknown outcome.
         refusals: how often a store has refused a query with each message.
     """
 
@@ -68,8 +68,10 @@ class Tally(msgspec.Struct, omit_defaults=True):
         self.pages += sum(part.is_page for part in parts)
         self.batched += sum(part.batched for part in parts)
         self.cached += sum(part.cached_at > 0 for part in parts)
-        self.chunks += len(parts) * query.chunks
-        self.looked_up += sum(len(part.rows) for part in parts) * (query.kind == "lookup")
+        if query.chunks:
+            self.chunks += len(parts)
+        if query.kind == "lookup":
+            self.looked_up += sum(len(part.rows) for part in parts)
 
 
 class _Select(NamedTuple):
@@ -90,7 +92,7 @@ class TableChecker:
     """Judges the selects of a history.
 
     Args:
-        balances: the first balance of each account.
+        balances: the initial balance of each account.
         names: the name of the store at each address.
     """
 
@@ -104,7 +106,7 @@ class TableChecker:
         """Return the verdict. It is unknown unless each kind of select was answered, and each answer was judged."""
         del context
         ops = [op for op in history.ops() if is_select(op)]
-        selects = sorted((_parse(history, op) for op in ops if op.type == OK), key=lambda each: each.ts)
+        selects = sorted((_parse(history, op) for op in ops if op.type == OK), key=lambda select: select.ts)
         evidence, ledger = FoundAnomalies(), Ledger(history, self._balances)
         tally = Tally(refusals=dict(Counter(filter(None, map(_refusal, ops))).most_common(5)))
         has_final = False
@@ -133,13 +135,14 @@ class TableChecker:
         text = (
             f"{describe_query(query)} {difference.words}. It read at timestamp {select.ts}. "
             f"For region {part.region}, {store} {'confirmed' if part.cached_at else 'computed'} {source}, "
-            f"{_how(query, part)}."
+            f"{_describe_read(query, part)}."
         )
         if not is_certain:
             text += " If a transfer without an answer had the other outcome, another answer of this select is wrong."
         accounts = () if difference.account is None else (difference.account,)
         facts = Facts(kind=query.kind, nodes=(store,), regions=(part.region,), keys=accounts, timestamps=(select.ts,))
-        evidence.add_stated(_name_of(query, part), [invocation, *[writer] * (writer >= 0)], text, facts)
+        positions = [invocation, writer] if writer >= 0 else [invocation]
+        evidence.add_stated(_name_of(query, part), positions, text, facts)
 
 
 def _parse(history: History, op: Op) -> _Select:
@@ -147,7 +150,7 @@ def _parse(history: History, op: Op) -> _Select:
         query, parts = msgspec.convert(op.value[SELECT], Query), msgspec.convert(op.value.get(PARTS), list[Part])
         select = _Select(msgspec.convert(op.value.get("ts"), int), op, query, parts)
         for part in parts:
-            bytes.fromhex("".join(f"{each} " for each in part.span))
+            bytes.fromhex("".join(f"{bound} " for bound in part.span))
     except ValueError as error:
         raise history.malformed(op.index, f"it is no select: {error}") from None
     if any(len(row) != _WIDTHS.get(query.kind, 2) for part in parts for row in part.rows):
@@ -189,9 +192,11 @@ def _to_blame(by_outcomes: Sequence[Sequence[_Wrong]]) -> list[_Wrong]:
 
     If there are none, answers contradict each other. Then blame the fewest, and cached ones before new ones.
     """
-    likeliest = min(by_outcomes, key=lambda wrong: (len(wrong), sum(not each.part.cached_at for each in wrong)))
-    certain = [each for each in likeliest if all(each.part in (one.part for one in wrong) for wrong in by_outcomes)]
-    return certain or [each._replace(is_certain=False) for each in likeliest]
+    likeliest = min(by_outcomes, key=lambda wrong: (len(wrong), sum(not answer.part.cached_at for answer in wrong)))
+    certain = [
+        answer for answer in likeliest if all(answer.part in (other.part for other in wrong) for wrong in by_outcomes)
+    ]
+    return certain or [answer._replace(is_certain=False) for answer in likeliest]
 
 
 def _wrong_answers(select: _Select, certain: Accounts, committed: Sequence[Transfer]) -> list[_Wrong]:
@@ -216,11 +221,15 @@ def _name_of(query: Query, part: Part) -> str:
 
 def describe_query(query: Query) -> str:
     """Return ``a descending scan of the index with a limit of 7``."""
-    words = f"{'descending ' * query.desc}{KIND_WORDS[query.kind]}"
+    words = f"descending {KIND_WORDS[query.kind]}" if query.desc else KIND_WORDS[query.kind]
     limit = f" with a limit of {query.limit}" if query.limit else ""
     return f"{'an' if words.startswith('i') else 'a'} {words}{limit}"
 
 
-def _how(query: Query, part: Part) -> str:
+def _describe_read(query: Query, part: Part) -> str:
     ways = [f"as a {part.served_as} read", "in chunks" if query.chunks else "in datums"]
-    return listed([*ways, *["as a page"] * part.is_page, *["for a batched task"] * part.batched])
+    if part.is_page:
+        ways.append("as a page")
+    if part.batched:
+        ways.append("for a batched task")
+    return listed(ways)

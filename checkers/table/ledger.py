@@ -1,13 +1,13 @@
-"""What the transfers of a bank imply for each timestamp. No answer of the coprocessor takes part.
+"""Derives the state of a bank's accounts at each timestamp from its transfers, without the coprocessor's answers.
 
 The state of an account follows from the set of its committed transfers, whatever their order: their amounts give its
-balance, and their number its version. A transfer of unknown outcome has no commit timestamp. But the records that gets
-have returned bound it:
+balance, and their number its version. A transfer of unknown outcome has no commit timestamp. But the account
+records that point reads have returned give bounds for its commit:
 
-- It had committed by the timestamp of a record that names it as a writer.
-- It had not committed at a timestamp at which the other transfers explain the version of one of its accounts.
+- The transfer had committed by the timestamp of a record that names it as a writer.
+- It had not committed at a timestamp at which the other transfers alone explain the version of one of its accounts.
 
-Between these bounds it is in doubt, and both outcomes count as right.
+Between these bounds the transfer is in doubt, and both outcomes count as right.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Account(NamedTuple):
     Attributes:
         balance: its money.
         version: the number of its transfers.
-        openings: how many more of them have opened it than closed it. It has a row if that is above 0.
+        openings: how often the account was opened, minus how often it was closed. Above 0, the account has a row.
         writer: the position in the history of its last transfer; -1 if it has had none.
     """
 
@@ -46,7 +46,7 @@ _Sighting = tuple[int, Sequence[Sequence[int]]]  # a timestamp, and records that
 
 @dataclass
 class Transfer:
-    """A transfer that has not failed. It had not committed at ``after``, and had committed at ``by``."""
+    """A transfer that has not failed. If it committed, its commit timestamp is above ``after`` and at most ``by``."""
 
     position: int
     value: dict[str, Any]
@@ -59,9 +59,11 @@ class Transfer:
         return self.value["from"], self.value["to"]
 
     def apply(self, accounts: Accounts) -> None:
-        """Change the two accounts."""
+        """Update both accounts of the transfer in ``accounts``."""
         amount = self.value["amount"]
-        changes = ((-amount, -bool(self.value.get("closes"))), (amount, "last" in self.value))
+        closed = 1 if self.value.get("closes") else 0
+        opened = 1 if "last" in self.value else 0
+        changes = ((-amount, -closed), (amount, opened))
         for number, (money, openings) in zip(self.accounts, changes, strict=True):
             old = accounts.get(number, Account())
             accounts[number] = Account(old.balance + money, old.version + 1, old.openings + openings, self.position)
@@ -77,16 +79,18 @@ class Ledger:
     def __init__(self, history: History, balances: Sequence[int]) -> None:
         self.accounts: Accounts = {number: Account(balance, openings=1) for number, balance in enumerate(balances)}
         transfers = list(_transfers(history))
-        self._unknown = [each for each in transfers if each.by == math.inf]
+        self._unknown = [transfer for transfer in transfers if transfer.by == math.inf]
         if self._unknown:
-            _bound(self._unknown, transfers, list(_sightings(history)))
-        self._waiting = sorted(transfers, key=lambda each: each.by, reverse=True)
+            _narrow_bounds(self._unknown, transfers, list(_sightings(history)))
+        self._waiting = sorted(transfers, key=lambda transfer: transfer.by, reverse=True)
 
     def advance(self, ts: int, position: int) -> list[Transfer]:
-        """Go on to a timestamp. Return the transfers in doubt there that began before a position in the history."""
+        """Apply the commits up to ``ts``. Return the transfers in doubt at ``ts`` that began before ``position``."""
         while self._waiting and self._waiting[-1].by <= ts:
             self._waiting.pop().apply(self.accounts)
-        return [each for each in self._unknown if each.after < ts < each.by and each.position < position]
+        return [
+            transfer for transfer in self._unknown if transfer.after < ts < transfer.by and transfer.position < position
+        ]
 
 
 def _transfers(history: History) -> Iterator[Transfer]:
@@ -107,22 +111,23 @@ def _sightings(history: History) -> Iterator[_Sighting]:
 def _seen_at(op: Op) -> int:
     """Return a timestamp at which the records that an operation has read were the newest ones; 0 if there is none."""
     if op.f == "transfer":
-        return (op.value.get("commit_ts") or 1) - 1
+        commit_ts = op.value.get("commit_ts")
+        return commit_ts - 1 if commit_ts else 0
     if op.f in ("read", "readback"):
         return op.value.get("ts") or 0
     return 0
 
 
-def _bound(unknown: Sequence[Transfer], transfers: Sequence[Transfer], sightings: Sequence[_Sighting]) -> None:
+def _narrow_bounds(unknown: Sequence[Transfer], transfers: Sequence[Transfer], sightings: Sequence[_Sighting]) -> None:
     """Narrow ``after`` and ``by`` of the transfers of unknown outcome."""
-    by_id = {each.value["id"]: each for each in unknown}
+    by_id = {transfer.value["id"]: transfer for transfer in unknown}
     waiting = list(sightings)
     while waiting:
         ts, records = waiting.pop()
         for writer in (by_id.get(number) for record in records for number in record[3:]):
             if writer and ts < writer.by:
                 writer.by = ts
-                waiting.append((ts, writer.value.get("read", ())))  # what it has read had committed too
+                waiting.append((ts, writer.value.get("read", ())))  # the records that it read were committed too
     explained = _explained(transfers, sightings)
     for transfer in unknown:
         for times in (explained[account] for account in transfer.accounts):
@@ -131,13 +136,13 @@ def _bound(unknown: Sequence[Transfer], transfers: Sequence[Transfer], sightings
 
 
 def _explained(transfers: Iterable[Transfer], sightings: Iterable[_Sighting]) -> defaultdict[int, list[int]]:
-    """Return for each account the timestamps, in order, at which its certain transfers explained its version."""
+    """Return for each account the sorted timestamps at which its version equals its number of certain commits."""
     certain: defaultdict[int, list[float]] = defaultdict(list)
-    for transfer in sorted(transfers, key=lambda each: each.by):
+    for transfer in sorted(transfers, key=lambda transfer: transfer.by):
         for account in transfer.accounts:
             certain[account].append(transfer.by)
     found: defaultdict[int, list[int]] = defaultdict(list)
-    for ts, records in sorted(sightings, key=lambda each: each[0]):
+    for ts, records in sorted(sightings, key=lambda sighting: sighting[0]):
         for account, _, version, *_ in records:
             if bisect_right(certain[account], ts) == version:
                 found[account].append(ts)

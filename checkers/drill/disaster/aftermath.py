@@ -21,17 +21,17 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.table import Aftermath, Down, Row, RunbookStep, Transfers
 
-_IDS: Final = 100  # that are listed
+_IDS: Final = 100  # the most ids of torn transfers that a row lists
 _TEXT: Final = 2_000  # characters of a command
 _ONE_MOMENT: Final = "The disaster came at one moment, and another one can cost more."
 
 
 def down_until_recovered(regions: Sequence[Region], times: FailureTimes, patience: int) -> Downtime:
-    """Measure like ``measure_down``, if no payment was tried between the disaster and the end of its recovery."""
+    """Measure the downtime of a disaster during which the clients were stopped until the end of the recovery."""
     reopened = times._replace(start=times.repair, effect=times.repair, repair=times.limit, repaired=times.limit)
     after = measure_down(regions, reopened, patience)
-    last = max([times.repair, *(each.last for each in after.outages)])
-    tried = [region for region in regions if (region.start > last).any()]  # a split may have left a tiny one
+    last = max([times.repair, *(outage.last for outage in after.outages)])
+    tried = [region for region in regions if (region.start > last).any()]  # a split may leave a tiny region
     unseen = (times.end - last) / SECOND if len(tried) < len(regions) else 0.0
     regions = tried or regions
     backs = [region.served_after(last) for region in regions]
@@ -46,23 +46,23 @@ def down_until_recovered(regions: Sequence[Region], times: FailureTimes, patienc
 
 
 def with_aftermath(row: Row, history: History, record: DrillRecord, audit: Audit, balance: int) -> Row:
-    """Return the row of a disaster that has struck, with its aftermath and its remarks. It need not be measured."""
+    """Add the aftermath and the remarks to the row of a disaster that took place. The row need not be measured."""
     assert record.struck is not None
     start = record.started[row.failure].time
     promise = promise_of(row.failure, record)
     aftermath = Aftermath(
         promise.sentence,
         promise.source,
-        moment=[printable(each, 200) for each in record.struck.moment],
+        moment=[printable(sentence, 200) for sentence in record.struck.moment],
         start_ns=start,
         states=[
-            ((each.time - start) / SECOND, printable(each.state, 20))
-            for each in (*record.changes_of_state(), *record.states[-1:])
+            ((change.time - start) / SECOND, printable(change.state, 20))
+            for change in (*record.changes_of_state(), *record.states[-1:])
         ],
         runbook=[
-            RunbookStep((each.since - start) / SECOND, (each.time - each.since) / SECOND, *texts)
-            for each in record.steps
-            for texts in [[text[:_TEXT] for text in (each.what, each.command, each.source, each.error)]]
+            RunbookStep((step.since - start) / SECOND, (step.time - step.since) / SECOND, *texts)
+            for step in record.steps
+            for texts in [[text[:_TEXT] for text in (step.what, step.command, step.source, step.error)]]
         ],
     )
     remarks = [promise.sentence, _ONE_MOMENT]

@@ -1,4 +1,4 @@
-"""The transfers from before a forced recovery, with what the audit has found of each, and when each committed."""
+"""The transfers from before a forced recovery, with their commit times and what the audit found of them."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ class Breaches(NamedTuple):
     """The transfers that contradict a promise, as masks.
 
     Attributes:
-        missing: it had to be there, and is not, or not whole.
-        torn: it has only one of its halves, although it need not have any.
-        extra: it committed after the point of the recovery, and is there.
+        missing: the transfer had to survive, but lacks its debit, its credit or both.
+        torn: the transfer was allowed to be lost, but only its debit or only its credit survived.
+        extra: the transfer committed after the recovery point, but survived.
     """
 
     missing: Mask
@@ -31,11 +31,11 @@ class Breaches(NamedTuple):
 
 
 class Books:
-    """All arrays have an entry for each transfer of the audit.
+    """The accounts, amounts and times of the audited transfers. Each array has an entry for each transfer.
 
     Attributes:
-        sources, targets: its accounts.
-        began, ended: its times; ``ended`` is ``NEVER`` without a completion.
+        sources, targets: the account that pays, and the account that receives.
+        began, ended: the times of the invocation and of the completion; ``ended`` is ``NEVER`` without a completion.
     """
 
     def __init__(self, history: History, audit: Audit) -> None:
@@ -48,11 +48,14 @@ class Books:
         self.commit_ts = np.where(audit.is_owed, history.fields["commit_ts"][completed], -1)
 
     def breaches(self, promise: Promise, unvouched: list[int]) -> Breaches:
-        """Compare the transfers from before the recovery with a promise. An ``unvouched`` account excuses its half."""
+        """Compare the transfers from before the recovery with a promise.
+
+        If the promise is a recovery point, ignore the debits and credits in ``unvouched`` accounts.
+        """
         audit = self._audit
         is_judged = audit.is_closed & (promise.keeps != "nothing")
         exempt = unvouched if promise.keeps == "point" else []
-        has_source, has_target = (is_judged & ~np.isin(each, exempt) for each in (self.sources, self.targets))
+        has_source, has_target = (is_judged & ~np.isin(accounts, exempt) for accounts in (self.sources, self.targets))
         lacks = (has_source & ~audit.has_debit) | (has_target & ~audit.has_credit)
         shows = (has_source & audit.has_debit) | (has_target & audit.has_credit)
         point = promise.point if promise.keeps == "point" else NEVER - 1

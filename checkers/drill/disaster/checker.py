@@ -2,8 +2,8 @@
 
 - ``lost-in-sync``: DR Auto-Sync promised to lose nothing, and a transfer is lost or torn.
 - ``wrong-recovery-point``: the bank is not its history up to the timestamp of the flashback or the restore.
-- ``acknowledged-without-second-site``: a transfer succeeded while the state demanded a site that it could not reach.
-- ``timestamps-went-back``: the rebuilt PD gave out a timestamp that the lost one had passed.
+- ``acknowledged-without-second-site``: a transfer succeeded while PD's state required an unreachable site.
+- ``timestamps-went-back``: the rebuilt PD gave out a timestamp that the lost PD had already passed.
 - ``recovery-failed``: PD gave the unsafe recovery up, or a region did not serve after it.
 """
 
@@ -32,7 +32,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.disasters import DISASTERS, SMALL_GAP
 from quorumquake.harness.records.drill.entries import Entry
 
-_NAMED: Final = 3  # accounts of one anomaly
+_NAMED: Final = 3  # the most accounts that one anomaly names
 _LOST: Final = "the recovery lost or tore {}"
 _OFF_POINT: Final = {
     "missing": _LOST,
@@ -40,7 +40,7 @@ _OFF_POINT: Final = {
     "extra": "the recovery kept {} that came too late",
 }
 _SERVE_NS: Final = 120 * SECOND  # after the recovery; a shorter run proves no lasting failure
-_TRIES: Final = 10  # in a region that does not serve
+_TRIES: Final = 10  # so many failed payments prove that a region does not serve
 
 
 class DisasterChecker:
@@ -57,19 +57,19 @@ class DisasterChecker:
         """Return the verdict. It is unknown unless the disaster, its recovery and the audit are all recorded."""
         del context
         record = DrillRecord(self._entries)
-        name = next((each for each in record.started if each in DISASTERS), None)
+        name = next((failure for failure in record.started if failure in DISASTERS), None)
         if name is None or record.struck is None:
             return Verdict(
                 self.name, "unknown", note=record.damage or "no disaster took place", shortfall=not record.damage
             )
         judge = _Judge(history, record, name)
-        judge.acknowledgements()
-        judge.recovery(self._workload)
+        judge.check_acknowledgements()
+        judge.check_recovery(self._workload)
         doubt = record.damage
         if DISASTERS[name].is_final:
             doubt = doubt or judge.why_data_is_unknown()
             if not doubt:
-                judge.data(self._balance)
+                judge.check_data(self._balance)
         return judge.found.verdict(self.name, doubt)
 
 
@@ -88,13 +88,13 @@ class _Judge:
             return
         books, places = self._books, np.flatnonzero(chosen)
         first = np.unique(places[[0, len(places) // 2, -1]])
-        ids = listed([f"T{each}" for each in self._audit.ids[first].tolist()])
+        ids = listed([f"T{transfer_id}" for transfer_id in self._audit.ids[first].tolist()])
         transfers = f"{count(len(places), 'transfer')} worth {int(books.amounts[chosen].sum()):,}"
         text = f"{what.format(transfers)}. {why} {'They include' if len(places) > len(first) else 'That is'} {ids}."
         facts |= Facts(keys=tuple(books.sources[first].tolist()))
         self.found.add_stated(name, self._audit.transfers.invoked[first].tolist(), text, facts)
 
-    def acknowledgements(self) -> None:
+    def check_acknowledgements(self) -> None:
         books = self._books
         is_acknowledged = self._audit.transfers.outcome == OK_CODE
         for begin, end in forbidden_spans(self._record.states, self._record.links):
@@ -102,7 +102,7 @@ class _Judge:
             why = f"From {instant(begin)} to {instant(end)}, the sites were apart, and PD's state demanded both."
             self._report("acknowledged-without-second-site", within, "the first site alone acknowledged {}", why)
 
-    def recovery(self, workload: NamesAccounts) -> None:
+    def check_recovery(self, workload: NamesAccounts) -> None:
         record = self._record
         for step in record.steps:
             if step.error and step.is_broken_promise:
@@ -113,13 +113,13 @@ class _Judge:
             facts = Facts(timestamps=(timestamps.first, timestamps.replicated))
             self.found.add_stated("timestamps-went-back", [], f"{text} {timestamps.replicated} long before.", facts)
         ended = record.ended.get(self._name)
-        if record.recovered and record.looks and ended and ended.time - record.recovered.time >= _SERVE_NS:
-            self._silent_regions(workload, record.recovered.time)
+        if record.recovered and record.snapshots and ended and ended.time - record.recovered.time >= _SERVE_NS:
+            self._check_regions_serve(workload, record.recovered.time)
 
-    def _silent_regions(self, workload: NamesAccounts, since: int) -> None:
+    def _check_regions_serve(self, workload: NamesAccounts, since: int) -> None:
         payments = attempts_of(self._history, "transfer", workload)
         payments = payments.where(payments.start > since)
-        region_of = np.array(self._record.looks[-1].of_accounts, np.int64)
+        region_of = np.array(self._record.snapshots[-1].of_accounts, np.int64)
         if payments.accounts.max(initial=0) >= len(region_of) or not payments.is_ok.any():
             return  # if nothing succeeds, the clients may be at fault
         regions = region_of[payments.accounts]
@@ -134,12 +134,12 @@ class _Judge:
         is_audited = all(page.closed is not None for page in self._audit.pages)
         return self._audit.doubt or ("" if is_audited else "the audit does not fit the recovery")
 
-    def data(self, balance: int) -> None:
+    def check_data(self, balance: int) -> None:
         assert self._record.recovered is not None
         promise, unvouched = promise_of(self._name, self._record), self._record.recovered.unvouched
         breaches = self._books.breaches(promise, unvouched)
         if promise.keeps == "all":
-            self._lost_in_sync(breaches.missing | breaches.torn, promise)
+            self._report_lost_in_sync(breaches.missing | breaches.torn, promise)
         elif promise.keeps == "point":
             why = f"The recovery went back to the timestamp {promise.point}. {promise.sentence}"
             for kind, chosen in breaches._asdict().items():
@@ -148,10 +148,10 @@ class _Judge:
                 facts = Facts(kind="announced" if is_of_log else kind, timestamps=(promise.point, int(first)))
                 self._report("wrong-recovery-point", chosen, _OFF_POINT[kind], why, facts)
         if promise.keeps != "nothing":
-            self._balances(promise, breaches, unvouched if promise.keeps == "point" else [], balance)
+            self._check_balances(promise, breaches, unvouched if promise.keeps == "point" else [], balance)
 
-    def _lost_in_sync(self, broken: Mask, promise: Promise) -> None:
-        """Set the losses apart that the gap which TiKV allows for the state sync explains."""
+    def _report_lost_in_sync(self, broken: Mask, promise: Promise) -> None:
+        """Report the losses. Those that TiKV's permitted log gap in the state sync explains get their own anomaly."""
         books, record = self._books, self._record
         assert record.struck is not None
         since, allowed = strict_since(record.states), record.struck.allowed_gap
@@ -168,17 +168,21 @@ class _Judge:
         """Mark the transfers for whose regions the second site lacked some entries, but fewer than TiKV allows."""
         struck, books = self._record.struck, self._books
         assert struck is not None
-        look = next((each for each in reversed(self._record.looks) if each.time <= struck.time), None)
-        if look is None or max(books.sources.max(initial=0), books.targets.max(initial=0)) >= len(look.of_accounts):
+        placement = next(
+            (snapshot for snapshot in reversed(self._record.snapshots) if snapshot.time <= struck.time), None
+        )
+        if placement is None or max(books.sources.max(initial=0), books.targets.max(initial=0)) >= len(
+            placement.of_accounts
+        ):
             return np.zeros(len(books.sources), bool)
-        gaps = np.array([struck.gaps.get(region, struck.allowed_gap) for region in look.of_accounts], np.int64)
+        gaps = np.array([struck.gaps.get(region, struck.allowed_gap) for region in placement.of_accounts], np.int64)
         larger = np.maximum(gaps[books.sources], gaps[books.targets])
         return (larger > 0) & (larger < struck.allowed_gap)
 
-    def _balances(self, promise: Promise, breaches: Breaches, exempt: list[int], balance: int) -> None:
+    def _check_balances(self, promise: Promise, breaches: Breaches, exempt: list[int], balance: int) -> None:
         """Check the accounts that no reported transfer touches."""
         books, read_ts = self._books, self._history.fields["ts"]
-        accounts = len(self._record.looks[0].of_accounts) if self._record.looks else 0
+        accounts = len(self._record.snapshots[0].of_accounts) if self._record.snapshots else 0
         reported = breaches.missing | breaches.torn | breaches.extra
         skipped = {*exempt, *books.sources[reported].tolist(), *books.targets[reported].tolist()}
         judged = [account for account in range(0, accounts, 2) if account not in skipped]

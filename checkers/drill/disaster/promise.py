@@ -1,4 +1,4 @@
-"""What TiKV promised at the moment of a disaster. If the record leaves that in doubt, the weaker promise counts."""
+"""What TiKV promised at the moment of a disaster. If the record is unclear, the weaker promise applies."""
 
 from __future__ import annotations
 
@@ -17,13 +17,20 @@ _TWO_SITES: Final = "https://docs.pingcap.com/tidb/stable/two-data-centers-in-on
 _SAFE_TS: Final = "https://docs.pingcap.com/tidb/stable/troubleshoot-stale-read"
 _UNSAFE: Final = "https://docs.pingcap.com/tidb/stable/online-unsafe-recovery"
 _CHECKPOINT: Final = "https://docs.pingcap.com/tidb/stable/br-log-architecture"
-_NO_DETOUR_NS: Final = SECOND  # PD needs three ticks of 0.5 s to leave the strict states and return
+# PD needs three ticks of 0.5 s to leave the strict states and return, so a shorter gap between polls cannot hide that.
+_SAFE_POLL_GAP_NS: Final = SECOND
 
 Span = tuple[int, int]
 
 
 class Promise(NamedTuple):
-    """``keeps`` says what must be left: all that was acknowledged, exactly the commits up to ``point``, or nothing."""
+    """Which transfers must survive a disaster.
+
+    Attributes:
+        keeps: ``all`` acknowledged transfers, exactly the commits up to the timestamp ``point``, or ``nothing``.
+        sentence: the promise in words, for the report.
+        source: the address of TiKV's documentation of the promise.
+    """
 
     keeps: Literal["all", "point", "nothing"]
     sentence: str
@@ -32,7 +39,7 @@ class Promise(NamedTuple):
 
 
 def promise_of(name: str, record: DrillRecord) -> Promise:
-    """Return the promise for the disaster with this name, which has struck."""
+    """Return the promise for the disaster with this name. The disaster must have taken place."""
     disaster, recovered = DISASTERS[name], record.recovered
     if not disaster.is_final:
         return Promise("all", "The first site has a majority, so TiKV promises to lose nothing.", _TWO_SITES)
@@ -50,8 +57,8 @@ def promise_of(name: str, record: DrillRecord) -> Promise:
 def _promise_of_state(last: State | None, started: int) -> Promise:
     """Return what PD's last known state promises.
 
-    The state must have been read after the disaster had ``started`` and killed the clients. PD could have left an
-    earlier state while payments were still acknowledged.
+    The state must have been read after the disaster had ``started`` and killed the clients. An earlier poll proves
+    nothing, because PD could have changed its state afterwards while the stores still acknowledged payments.
     """
     if last is None or last.time < started:
         return Promise("nothing", "PD's state at the disaster is not known, so no promise counts.", _TWO_SITES)
@@ -61,33 +68,33 @@ def _promise_of_state(last: State | None, started: int) -> Promise:
 
 
 def strict_since(states: Sequence[State]) -> int:
-    """Return when PD had returned to the strict states for the last time, at the latest; 0 if it never left them."""
+    """Return the time of the poll that saw PD's last return to the strict states; 0 if PD never left them."""
     returns = (now.time for before, now in pairwise(states) if before.state not in STRICT_STATES)
     return max(returns, default=0)
 
 
 def strict_until(states: Sequence[State]) -> int:
-    """Return the last look at PD before it first left the strict states; ``NEVER`` if it did not leave them."""
-    return next((each.since for each in states if each.state not in STRICT_STATES), NEVER)
+    """Return the time of the last poll before PD first left the strict states; ``NEVER`` if PD never left them."""
+    return next((change.since for change in states if change.state not in STRICT_STATES), NEVER)
 
 
 def forbidden_spans(states: Sequence[State], links: Sequence[Apart]) -> list[Span]:
-    """Return the times in which the sites were certainly apart, while PD's state certainly demanded both."""
+    """Return the spans in which no write may succeed: the sites were apart, and PD's state required both sites."""
     strict: list[Span] = []
     for before, now in pairwise(states):
         if before.state in STRICT_STATES:
-            is_unbroken = now.number == before.number or (now.state in STRICT_STATES and _is_quick(now))
+            is_unbroken = now.number == before.number or (now.state in STRICT_STATES and _has_short_poll_gap(now))
             _extend(strict, before.time, now.time if is_unbroken else now.since)
     apart: list[Span] = []
     for link, later in zip(links, [*links[1:], None], strict=False):
         if link.link != "up":
             _extend(apart, link.time, later.time if later else NEVER)
-    common = ((max(one[0], other[0]), min(one[1], other[1])) for one in strict for other in apart)
+    common = ((max(span[0], outage[0]), min(span[1], outage[1])) for span in strict for outage in apart)
     return [(begin, end) for begin, end in common if begin < end]
 
 
-def _is_quick(change: State) -> bool:
-    return change.time - change.since < _NO_DETOUR_NS
+def _has_short_poll_gap(change: State) -> bool:
+    return change.time - change.since < _SAFE_POLL_GAP_NS
 
 
 def _extend(spans: list[Span], begin: int, end: int) -> None:

@@ -1,4 +1,4 @@
-"""Compares the first timestamp of a rebuilt PD with those that the lost one had given out."""
+"""Compares the first timestamp of a rebuilt PD with the timestamps that the lost PD had given out."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.harness.core.time import LOGICAL_BITS, SECOND
 from quorumquake.harness.history.history import History
 
-# PD saves a limit for its timestamps every 3 s, and the second site may lack the last one from before the link failed.
+# PD saves a limit for its timestamps every 3 s, and the second site may lack the last limit from before the cut.
 _UNREPLICATED_NS: Final = 5 * SECOND
 
 
@@ -16,8 +16,8 @@ class Timestamps(NamedTuple):
     """The first timestamp after the recovery, and the highest earlier ones.
 
     Attributes:
-        replicated: of those that the second site must have known of.
-        highest: of all.
+        replicated: the highest earlier timestamp that the second site must have known.
+        highest: the highest timestamp that a client used before the disaster.
         clock_ms: the clock of the new PD at its first timestamp.
     """
 
@@ -50,7 +50,7 @@ def timestamps_of(history: History, record: DrillRecord) -> Timestamps | None:
     recovered, struck = record.recovered, record.struck
     if recovered is None or struck is None or not recovered.first_ts:
         return None
-    first_cut = min((each.since for each in record.links if each.link == "cut"), default=struck.time)
+    first_cut = min((change.since for change in record.links if change.link == "cut"), default=struck.time)
     read_ts = history.fields["ts"]  # the commit timestamp of an async commit need not come from PD
 
     def highest_before(time: int) -> int:

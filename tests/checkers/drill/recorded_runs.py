@@ -46,7 +46,7 @@ class Recorded:
         return history_of(check_of(read_spec(folder)), folder)
 
     def of_type(self, kind):
-        return [each for each in self.entries if each["type"] == kind]
+        return [entry for entry in self.entries if entry["type"] == kind]
 
     def entry(self, kind):
         return self.of_type(kind)[-1]
@@ -60,11 +60,11 @@ class Recorded:
         return [op for op in ends if op["value"]["from"] % 2 == parity]
 
     def is_found(self, transfer):
-        return any(each[1] == transfer["value"]["id"] for page in self.pages for each in page["evidence"])
+        return any(entry[1] == transfer["value"]["id"] for page in self.pages for entry in page["evidence"])
 
     def kept(self):
         """Return the acknowledged transfers from before the disaster that the audit has found."""
-        return [each for each in self.transfers() if self.is_found(each)]
+        return [transfer for transfer in self.transfers() if self.is_found(transfer)]
 
     def _halves(self, transfer, sides):
         value = transfer["value"]
@@ -82,10 +82,10 @@ class Recorded:
             self.change_balance(half[0], half[2])
 
     def change_balance(self, account, change):
-        for record in (each for page in self.pages for each in page.get("closed", ()) if each[0] == account):
+        for record in (closed for page in self.pages for closed in page.get("closed", ()) if closed[0] == account):
             record[1] += change
 
     def drop_account(self, account):
         for page in self.pages:
-            page["closed"] = [each for each in page["closed"] if each[0] != account]
-            page["evidence"] = [each for each in page["evidence"] if each[0] != account]
+            page["closed"] = [closed for closed in page["closed"] if closed[0] != account]
+            page["evidence"] = [entry for entry in page["evidence"] if entry[0] != account]

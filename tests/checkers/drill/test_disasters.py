@@ -22,7 +22,11 @@ def recorded(tmp_path):
 
 
 def labels(run):
-    return sorted((each.recognised.relation, each.recognised.id) for each in run.results.anomalies() if each.recognised)
+    return sorted(
+        (anomaly.recognised.relation, anomaly.recognised.id)
+        for anomaly in run.results.anomalies()
+        if anomaly.recognised
+    )
 
 
 @pytest.mark.parametrize(
@@ -39,17 +43,16 @@ def test_a_sound_recovery_is_valid_and_its_losses_are_figures(recorded, name, lo
 def test_the_csv_file_names_each_lost_torn_and_doubtful_transfer(recorded):
     run = recorded("flashback")
     torn = run.kept()[-1]
-    lost = {each["value"]["id"] for each in run.transfers() if not run.is_found(each)}
+    lost = {transfer["value"]["id"] for transfer in run.transfers() if not run.is_found(transfer)}
     run.lose(torn, ["to"])
     run.check()
     rows = list(csv.DictReader((run.folder / "reconciliation.csv").read_text().splitlines()))
     found = {
-        kind: {int(each["transfer"]) for each in rows if each["finding"] == kind}
-        for kind in ("lost", "torn", "in doubt")
+        kind: {int(row["transfer"]) for row in rows if row["finding"] == kind} for kind in ("lost", "torn", "in doubt")
     }
-    in_doubt = {each["value"]["id"] for each in run.transfers("info")}
+    in_doubt = {transfer["value"]["id"] for transfer in run.transfers("info")}
     assert found == {"lost": lost, "torn": {torn["value"]["id"]}, "in doubt": in_doubt}
-    (row,) = (each for each in rows if each["finding"] == "torn")
+    (row,) = (row for row in rows if row["finding"] == "torn")
     assert (row["debit"], row["credit"], int(row["amount"])) == ("found", "missing", torn["value"]["amount"])
     assert (run.row.aftermath.torn.count, run.row.aftermath.surplus) == (1, -torn["value"]["amount"])
 
@@ -81,15 +84,15 @@ def test_the_timeline_has_the_states_of_pd(recorded):
 @pytest.mark.parametrize("place", [0, -1])  # from before the link failed, and from the state async
 def test_sync_covers_each_earlier_acknowledgement(recorded, place, sides):
     run = recorded("sync")
-    in_async = next(each["time"] for each in run.of_type("state") if each["state"] == "sync_recover")
-    run.lose([each for each in run.kept() if each["time"] < in_async][place], sides)
+    in_async = next(entry["time"] for entry in run.of_type("state") if entry["state"] == "sync_recover")
+    run.lose([transfer for transfer in run.kept() if transfer["time"] < in_async][place], sides)
     assert run.check() == (False, ["lost-in-sync"])
     assert labels(run) == [("resembles", "early-sync")]
 
 
 def test_a_transfer_without_an_answer_may_be_whole_or_absent_but_not_torn(recorded):
     run = recorded("sync")
-    doubtful = next(each for each in run.transfers("info") if not run.is_found(each))
+    doubtful = next(transfer for transfer in run.transfers("info") if not run.is_found(transfer))
     run.revive(doubtful, ["from"])
     assert run.check() == (False, ["lost-in-sync"])
     run.revive(doubtful, ["to"])
@@ -122,7 +125,7 @@ def test_a_transfer_that_timed_out_in_sync_belongs_to_the_early_sync_unless_a_re
     recorded, seen_after_s, relations
 ):
     run = recorded("early-sync")  # PD leaves sync after 50 s
-    late = next(each for each in run.transfers("fail") if 40 * SECOND < each["time"] < 46 * SECOND)
+    late = next(transfer for transfer in run.transfers("fail") if 40 * SECOND < transfer["time"] < 46 * SECOND)
     late["type"] = "info"
     for op in (op for op in run.ops if op["f"] == "transfer" and op["value"]["id"] == late["value"]["id"]):
         op["process"] = 999  # which ends with that transfer
@@ -151,8 +154,8 @@ def test_without_group_commit_both_promises_break(recorded):
 
 def test_acknowledgements_of_the_state_async_would_break_async_wait(recorded):
     run = recorded("second-site")
-    for each in run.of_type("state"):
-        each["state"] = "async_wait" if each["state"] == "async" else each["state"]
+    for entry in run.of_type("state"):
+        entry["state"] = "async_wait" if entry["state"] == "async" else entry["state"]
     assert run.check() == (False, ["acknowledged-without-second-site"])
 
 
@@ -171,7 +174,11 @@ def test_the_bank_must_be_its_history_up_to_the_point(recorded, name, error):
     run = recorded(name)
     if error.startswith("too late"):
         run.revive(
-            next(each for each in run.transfers("ok" if error == "too late" else "info") if not run.is_found(each))
+            next(
+                transfer
+                for transfer in run.transfers("ok" if error == "too late" else "info")
+                if not run.is_found(transfer)
+            )
         )
     else:
         run.lose(run.kept()[-1], ["from", "to"] if error == "lost" else ["from"])
@@ -194,7 +201,7 @@ def test_a_flashback_to_the_timestamp_of_pd_promises_nothing(recorded):
     run.lose(run.kept()[0], ["to"])
     run.entry("recovered")["origin"] = "pd"
     assert run.check() == VALID
-    assert any("tore 1 payment" in each for each in run.row.remarks)
+    assert any("tore 1 payment" in remark for remark in run.row.remarks)
 
 
 # What no loss excuses.
@@ -220,11 +227,11 @@ def test_a_permitted_loss_excuses_nothing_else(recorded, plant, anomaly):
 
 def test_timestamps_may_repeat_only_those_that_the_second_site_could_not_know(recorded):
     run = recorded("sync")
-    first_cut = next(each["since"] for each in run.of_type("apart") if each["link"] == "cut")
+    first_cut = next(entry["since"] for entry in run.of_type("apart") if entry["link"] == "cut")
     reads = [op for op in run.ops if op["f"] == "read" and op["type"] == "ok"]
     run.entry("recovered")["first_ts"] = next(op["value"]["ts"] for op in reads if op["time"] > first_cut)
     assert run.check() == VALID
-    assert any("below the last timestamp" in each for each in run.row.remarks)
+    assert any("below the last timestamp" in remark for remark in run.row.remarks)
     run.entry("recovered")["first_ts"] = reads[10]["value"]["ts"]
     assert run.check() == (False, ["timestamps-went-back"])
 

@@ -59,7 +59,7 @@ def payments(*outages, way="retries", rate=20, clients=1000, seed=0, latency=lam
 
 def columns(made):
     start, end, outcome, accounts = map(np.array, zip(*sorted(made), strict=True))
-    start, end = (np.rint(each * SECOND).astype(np.int64) for each in (start, end))
+    start, end = (np.rint(times * SECOND).astype(np.int64) for times in (start, end))
     is_unserved = outcome == "unserved"
     return Attempts(start, start, end, outcome == "ok", is_unserved, is_unserved, accounts, start, start)
 
@@ -131,7 +131,7 @@ def test_lone_successes_do_not_end_the_outage():
 def test_outages_at_other_times(outages, state, seconds, word):
     found = measure(payments(*outages))
     assert_down(found, state, seconds, within=1.5)
-    assert [word in each for each in remarks_on(found)] == [True] * bool(word)
+    assert [word in remark for remark in remarks_on(found)] == [True] * bool(word)
 
 
 def test_service_that_does_not_return():
@@ -158,7 +158,7 @@ def test_slow_is_not_down_and_neither_is_the_partner_of_a_slow_region(slow, rate
 
 
 def test_conflicts_and_one_locked_account_are_no_outage():
-    refused = [each._replace(outcome="conflict") if 20 < each.start < 30 else each for each in payments()]
+    refused = [payment._replace(outcome="conflict") if 20 < payment.start < 30 else payment for payment in payments()]
     found = measure(refused)
     assert (found.down.state, found.down.seconds.least) == ("none", 0)
     assert found.down.seconds.most >= 10
@@ -167,7 +167,7 @@ def test_conflicts_and_one_locked_account_are_no_outage():
 
 
 def test_stuck_clients_widen_the_bounds():
-    made = [*(each for each in payments() if not FAULT <= each.start < 25), Payment(FAULT, 25, "ok", (0, 1))]
+    made = [*(payment for payment in payments() if not FAULT <= payment.start < 25), Payment(FAULT, 25, "ok", (0, 1))]
     down = measure(made).down
     assert (down.state, down.seconds.least) == ("failover", 0)
     assert down.seconds.most >= 15
@@ -181,13 +181,17 @@ def test_an_outage_of_a_part_that_has_split_off_or_will_merge():
 
 
 def test_a_payment_that_did_not_begin_has_failed_and_latency_counts_from_the_plan():
-    made = columns([each for each in payments() if not 19.99 < each.start < 21.99])
+    made = columns([payment for payment in payments() if not 19.99 < payment.start < 21.99])
     load = Load(made._replace(start=made.start + ns(0.05), end=made.end + ns(0.05)), 20)
     service = load.service(ns(FAULT), ns(30))
     assert (service.due, service.failed, service.not_begun) == (400, 40, 40)
     assert service.p99 == pytest.approx(0.06)
     assert load.service(ns(FAULT), ns(FAULT + 4)).p99 is None
-    assert [(each.due, each.ok) for each in load.curve(ns(20), ns(23), [])[-4:]] == [(20, 20), *[(20, 0)] * 2, (20, 20)]
+    assert [(second.due, second.ok) for second in load.curve(ns(20), ns(23), [])[-4:]] == [
+        (20, 20),
+        *[(20, 0)] * 2,
+        (20, 20),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -195,11 +199,11 @@ def test_a_payment_that_did_not_begin_has_failed_and_latency_counts_from_the_pla
     [
         (lambda: payments((EVERY, FAULT, 20)), (0.5, 0.2), []),
         (lambda: payments((EVERY, FAULT, 20), clients=5), (0.5, 0.2), ["clients were stuck"]),
-        (lambda: [each for each in payments() if not 20 < each.start < 22], (0.5, 0.2), ["clients were free"]),
+        (lambda: [payment for payment in payments() if not 20 < payment.start < 22], (0.5, 0.2), ["clients were free"]),
         (payments, (0.02, 0.95), ["no idle CPU", "whole core"]),
     ],
 )
 def test_the_limits_of_the_test_itself_are_named(made, strain, words):
     strains = [Strain(ns(time), *(strain if FAULT < time <= 30 else (0, 1))) for time in range(0, END, 2)]
     found = Load(columns(made()), 20).limits(ns(FAULT), ns(30), strains)
-    assert [word in each for word, each in zip(words, found, strict=True)] == [True] * len(words)
+    assert [word in remark for word, remark in zip(words, found, strict=True)] == [True] * len(words)

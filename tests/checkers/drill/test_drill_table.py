@@ -50,8 +50,8 @@ def test_an_outage_of_one_region_and_of_writes_only_is_measured_within_a_second(
     down = planted.down
     assert (down.state, down.regions, planted.reads_down.state) == ("failover", 1, "none")
     assert OUTAGE_S - 1 <= down.seconds.least <= OUTAGE_S <= down.seconds.most <= OUTAGE_S + 1
-    assert [each.at for each in planted.curve if each.regions_down] == list(range(OUTAGE_S))
-    assert planted.service.failed == sum(each.due - each.ok for each in planted.curve) > 0
+    assert [second.at for second in planted.curve if second.regions_down] == list(range(OUTAGE_S))
+    assert planted.service.failed == sum(second.due - second.ok for second in planted.curve) > 0
     assert (slow.down.state, slow.service.failed) == ("none", 0)
     assert slow.service.p99 > 10 * table_of(drill.results).baseline.p99
 
@@ -61,12 +61,14 @@ def test_a_loss_that_keeps_the_total_is_in_its_row_with_its_exact_sum(drill):
     began = start_of(history, "start-disk-latency")
     acknowledged = (op for op in history.ops() if op.f == "transfer" and op.type == OK)
     dropped = [op.value for op in acknowledged if op.time > began and "committed_by" not in op.ext]
-    lost = Transfers(len(dropped), sum(each["amount"] for each in dropped), sorted(each["id"] for each in dropped))
+    lost = Transfers(
+        len(dropped), sum(transfer["amount"] for transfer in dropped), sorted(transfer["id"] for transfer in dropped)
+    )
     assert lost.count >= 10
     assert [table.lost, *(row.lost for row in table.rows)] == [lost, Transfers(), lost, Transfers()]
     assert table.rows[1].in_doubt.count > table.rows[1].committed.count == 0
     assert drill.results.valid is False
-    assert [each.valid for each in drill.results.verdicts if each.checker == DRILL_CHECKER] == [True]
+    assert [verdict.valid for verdict in drill.results.verdicts if verdict.checker == DRILL_CHECKER] == [True]
 
 
 def test_without_a_whole_audit_losses_are_unknown(drill, entries):
@@ -87,25 +89,25 @@ def test_an_unverified_fault_has_no_figures_and_its_losses_are_only_in_the_total
 
 def test_a_record_that_is_cut_or_damaged_is_unknown(drill, entries):
     lines = DRILL.path(drill.folder).read_bytes().splitlines(keepends=True)
-    last = max(at for at, each in enumerate(entries) if isinstance(each, Ended))
+    last = max(at for at, entry in enumerate(entries) if isinstance(entry, Ended))
     wrong = [
         [],
         entries[:last],
         DRILL.parse([*lines, b"nonsense\n"]),
         [*entries, entries[last]],
-        [each for each in entries if not isinstance(each, Regions)],
-        [replace(each, payments=0) if isinstance(each, Begin) else each for each in entries],
-        [replace(each, payments=9e5) if isinstance(each, Begin) else each for each in entries],
-        [replace(each, of_accounts=[1]) if isinstance(each, Regions) else each for each in entries],
-        [replace(each, fault_ids=[99]) if isinstance(each, Started) else each for each in entries],
+        [entry for entry in entries if not isinstance(entry, Regions)],
+        [replace(entry, payments=0) if isinstance(entry, Begin) else entry for entry in entries],
+        [replace(entry, payments=9e5) if isinstance(entry, Begin) else entry for entry in entries],
+        [replace(entry, of_accounts=[1]) if isinstance(entry, Regions) else entry for entry in entries],
+        [replace(entry, fault_ids=[99]) if isinstance(entry, Started) else entry for entry in entries],
     ]
-    assert {check(each, drill.history)[0].valid for each in wrong} == {"unknown"}
+    assert {check(damaged, drill.history)[0].valid for damaged in wrong} == {"unknown"}
     assert [row.state for row in check(entries[:last], drill.history)[1].rows] == ["measured", "measured", "unknown"]
 
 
 @pytest.mark.parametrize(("is_spoilt", "valid"), [(False, True), (True, "unknown")])
 def test_only_a_spoilt_row_makes_the_verdict_unknown(drill, entries, is_spoilt, valid):
-    others = [each for each in entries if getattr(each, "failure", "") != ROWS[-1]]
+    others = [entry for entry in entries if getattr(entry, "failure", "") != ROWS[-1]]
     assert check([*others, Skipped(0, ROWS[-1], "no", is_spoilt)], drill.history)[0].valid == valid
 
 
@@ -139,7 +141,7 @@ def test_a_setting_is_named_only_if_the_wait_and_the_event_fit(drill, entries, *
         Regions(0, 0, [1] * OPTIONS["accounts"], {1: node}),
         Regions(*between_looks(moves_s), [1] * OPTIONS["accounts"], {1: "another"}),
         *([Event(*between_looks(evicts_s), "evicted", node)] if evicts_s else []),
-        *(replace(each, failure=failure) for each in entries if getattr(each, "failure", "") == ROWS[1]),
+        *(replace(entry, failure=failure) for entry in entries if getattr(entry, "failure", "") == ROWS[1]),
     ]
     steps = check(made, drill.history)[1].rows[0].steps
     assert [step.setting.split()[0] for step in steps if step.setting] == named

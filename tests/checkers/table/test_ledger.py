@@ -24,7 +24,7 @@ def get(ts, record):
 
 def select(ts, rows):
     """A scan whose two accounts lie in two regions."""
-    spans = [[row_key(each).removeprefix(TABLE_PREFIX).hex() for each in (row[0], row[0] + 1)] for row in rows]
+    spans = [[row_key(account).removeprefix(TABLE_PREFIX).hex() for account in (row[0], row[0] + 1)] for row in rows]
     parts = [
         {"store": "kv1", "served_as": "leader", "region": 1, "span": span, "rows": [row]}
         for span, row in zip(spans, rows, strict=True)

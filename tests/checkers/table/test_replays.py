@@ -25,17 +25,17 @@ def lines_of(path):
 
 
 DECODED = lines_of(GO_SOURCES / "table/testdata/parts.jsonl.gz")
-NAMES = {part["store"]: f"store-{part['store'][-7]}" for each in DECODED for part in each["parts"]}
+NAMES = {part["store"]: f"store-{part['store'][-7]}" for decoded in DECODED for part in decoded["parts"]}
 
 
 def ops_with(planted=""):
-    parts = {each["select"]: each["parts"] for each in DECODED if each["planted"] in ("", planted)}
+    parts = {decoded["select"]: decoded["parts"] for decoded in DECODED if decoded["planted"] in ("", planted)}
     ops = []
     for line in lines_of(Path(__file__).with_name("history.jsonl.gz")):
         value = line["value"]
         if line["type"] == OK and "select" in value:
             query, own = msgspec.convert(value["select"], Query), msgspec.convert(parts[value["id"]], list[Part])
-            value["parts"] = json.loads(msgspec.json.encode([RowCodec("any").checked(query, each) for each in own]))
+            value["parts"] = json.loads(msgspec.json.encode([RowCodec("any").checked(query, answer) for answer in own]))
         ops.append(Op(line["index"], line["time"], line["process"], line["type"], line["f"], value))
     return ops
 
@@ -75,7 +75,7 @@ def test_a_planted_error_is_found_and_names_its_store(planted, anomaly, words):
 
 
 def test_the_stale_hit_keeps_the_total():
-    (stale,) = (each for each in DECODED if each["planted"] == "stale hit")
+    (stale,) = (decoded for decoded in DECODED if decoded["planted"] == "stale hit")
     assert sum(row[0] for part in stale["parts"] for row in part.get("rows", ())) == sum(BALANCES)
 
 
@@ -84,7 +84,11 @@ def test_rows_in_another_order_or_beyond_the_limit_are_wrong():
         ops = ops_with()
         selects = (op.value for op in ops if op.type == OK and op.value.get("select", {}).get("limit") == 70)
         change(
-            next(each for each in selects if each["select"]["kind"] == "index" and len(each["parts"][-1]["rows"]) > 6)
+            next(
+                decoded
+                for decoded in selects
+                if decoded["select"]["kind"] == "index" and len(decoded["parts"][-1]["rows"]) > 6
+            )
         )
         return verdict_on(ops).anomalies[0].explanation
 
