@@ -15,7 +15,7 @@ class PlannedFailure(msgspec.Struct, frozen=True):
     """A row of a drill. Its target is chosen when it begins.
 
     Attributes:
-        name: a key of ``harness.core.drill_table.FAILURES``.
+        name: a key of ``harness.records.drill.table.FAILURES``.
         kind: the fault that causes it.
         start: when it is expected, in ns. It waits until the cluster has recovered from the previous one.
         duration: in ns; 0 if it ends by itself.

@@ -45,7 +45,7 @@ from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bugs_line, builds
 from quorumquake.reports.words.run_facts import merged_facts, run_facts
 from quorumquake.workloads.parts.registry import harmless_options, workload_class
 
-Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted
+Known = Sequence[KnownAnomaly] | None  # the accepted anomalies; None keeps those that each run accepted
 
 
 def compare(
@@ -67,7 +67,7 @@ def compare(
     if is_drill(Path(path_a)) or is_drill(Path(path_b)):
         return compare_drills(path_a, path_b, typed, page, path_upgrade)
     folders = [_find_runs(path) for path in (path_a, path_b)]
-    if common := {each.path for each in folders[0]} & {each.path for each in folders[1]}:
+    if common := {folder.path for folder in folders[0]} & {folder.path for folder in folders[1]}:
         raise UsageError(f"both {path_a} and {path_b} contain the run {min(common)}")
     specs = [[read_spec(folder) for folder in side] for side in folders]
     upgraded_a, upgraded_b = ([len(spec.releases) > 1 for spec in side] for side in specs)
@@ -82,7 +82,7 @@ def compare(
         for path, side, own in zip((path_a, path_b), folders, specs, strict=True)
     )
     notes = [*other_scenarios(*specs), *other_options(*specs), *other_settings(*folders)]
-    if drills := [str(each) for path in (path_a, path_b) for each in _drills_at(path)[-1:]]:
+    if drills := [str(drill) for path in (path_a, path_b) for drill in _drills_at(path)[-1:]]:
         notes.append(f"This leaves out drills, which `compare` takes by their own folders: {listed(drills)}.")
     if crowded := [run for run in (*a.runs, *b.runs) if run.crowding]:
         notes.append(f"The times leave out {count(len(crowded), 'run')} on a crowded machine: {crowded[0].crowding}.")
@@ -209,8 +209,8 @@ def _upgrade_note(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> str:
     words: list[str] = []
     for name, side in (("A", a), ("B", b)):
         releases = sorted({spec.releases or ("",) for spec in side})
-        changes = [f"from {' to '.join(each)}" for each in releases if len(each) > 1]
-        stayed = listed([each[0] for each in releases])
+        changes = [f"from {' to '.join(versions)}" for versions in releases if len(versions) > 1]
+        stayed = listed([versions[0] for versions in releases])
         words.append(f"{name} was upgraded {listed(changes)}" if changes else f"{name} ran {stayed} throughout")
     advice = " Give the runs without an upgrade first, to see what it costs." if len(a[0].releases) > 1 else ""
     return f"{words[0]}, and {words[1]}.{advice}"
@@ -222,7 +222,7 @@ def _read_results(folder: RunFolder, known: Known) -> Results:
     if known is not None and results.exit_code == ExitCode.ANOMALY:
         failure = results.failure
         results, _ = judge_run(folder, interrupted=results.interrupted, known=known)
-        if failure:  # the history does not show it, and the anomaly has hidden its exit code
+        if failure:  # the new check cannot see a failure of the environment, whose exit code the anomaly had hidden
             results.failure = failure
             results.exit_code = worst_code([code_of(results.valid), ExitCode.ENVIRONMENT])
     return results
@@ -242,10 +242,10 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         test=test,
         seed=spec.seed,
         verdict=verdict,
-        anomalies=sorted({name for each in results.verdicts if each.valid is False for name in each.counts}),
+        anomalies=sorted({name for checked in results.verdicts if checked.valid is False for name in checked.counts}),
         measures=measures,
         history_sha256=results.history_sha256,
-        known=[f"{each.label} ({each.anomaly})" for each in results.known if each.covers],
+        known=[f"{entry.label} ({entry.anomaly})" for entry in results.known if entry.covers],
         peaks=results.peaks(),
         reported=sorted(set(map(title_of, results.only_reported()))),
         crowding=results.crowding or "",

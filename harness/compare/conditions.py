@@ -19,9 +19,9 @@ FREE: Final = frozenset(
     {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
     | {"debug-info", *KEPT_DATA}
 )
-TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload
-_SHOWN: Final = 3  # differences of each side
-_LENGTH: Final = 120  # characters of each
+TESTS: Final = frozenset({"nemesis", "workload-opt"})  # runs that differ in these options are different tests
+_SHOWN: Final = 3  # the most differences that a note lists for each side
+_LENGTH: Final = 120  # the most characters of one difference
 
 
 class _Described(msgspec.Struct):
@@ -69,7 +69,9 @@ def _only_in(what: str, of_a: set[str], of_b: set[str]) -> list[str]:
     for side, only in (("A", sorted(of_a - of_b)), ("B", sorted(of_b - of_a))):
         more = [f"{len(only) - _SHOWN} more"] if only[_SHOWN:] else []
         if only:
-            parts.append(f"only {side} has {listed([*(printable(each, _LENGTH) for each in only[:_SHOWN]), *more])}")
+            parts.append(
+                f"only {side} has {listed([*(printable(difference, _LENGTH) for difference in only[:_SHOWN]), *more])}"
+            )
     return [f"The runs differ in {what}: {'; '.join(parts)}."] if parts else []
 
 

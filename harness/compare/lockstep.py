@@ -17,15 +17,17 @@ from quorumquake.reports.fuzz.result import FuzzResult
 def read_lockstep(
     paths: Iterable[Path], a: Sequence[RunSpec], b: Sequence[RunSpec], known: Sequence[KnownAnomaly] | None
 ) -> tuple[LockstepSearches | None, list[str]]:
-    """Return the searches below ``paths`` that tested B against A, and a note on each one between other builds.
+    """Return the searches below ``paths`` that tested B against A, and a note on each search of other builds.
 
     Raises:
         UsageError: a result is damaged.
     """
     files = (file for path in paths for name in (FUZZ_RESULT, TALLY) for file in path.resolve().rglob(name))
-    folders = sorted({file.parent for file in files if file.parent.parent.name == "fuzz"}, key=lambda each: each.name)
+    folders = sorted(
+        {file.parent for file in files if file.parent.parent.name == "fuzz"}, key=lambda folder: folder.name
+    )
     fitting, notes = [], []
-    for result in filter(lambda each: each.against, map(read_result, folders)):
+    for result in filter(lambda search: search.against, map(read_result, folders)):
         old, new = _builds_of(result)
         if old in _builds_in(a) and new in _builds_in(b):
             fitting.append(_with_known(result, known))
@@ -46,7 +48,7 @@ def _builds_of(result: FuzzResult) -> tuple[str, str]:
 
 
 def _with_known(result: FuzzResult, known: Sequence[KnownAnomaly] | None) -> FuzzResult:
-    """Judge a search again, so that it also accepts these entries."""
+    """Judge a search again, with the ``known`` anomalies accepted too."""
     if known and result.exit_code in (ExitCode.VALID, ExitCode.ANOMALY):
         folder = Path(result.folder)
         client_ended = (folder / TALLY).exists() and read_tally(folder, FuzzTally).client_ended

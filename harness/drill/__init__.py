@@ -1,4 +1,11 @@
 """A drill measures what each failure costs: one after another, each alone, under a load of payments.
 
-``feature.py`` carries out the failures within one run. ``command.py`` repeats such runs and applies the limits.
+A drill is an ordinary run of the workload ``payments``, with one more check that has a record.
+
+- Within one run, ``feature.py`` starts ``rows.py``, which injects each failure. ``recovery.py`` then waits for the
+  baseline, and ``watch.py`` records what PD says. ``checkers/drill/`` computes the figures.
+- Across runs, ``command.py`` repeats a drill, ``limits.py`` applies the limits, and ``compare.py`` compares two drills.
+  ``parts.py`` joins the runs of one seed, because each disaster has a run of its own.
+
+A new failure needs a line in ``failures.py``, and one in ``harness/records/drill/table.py``.
 """

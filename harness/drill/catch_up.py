@@ -1,6 +1,6 @@
-"""Sees when the replicas of repaired servers have caught up, by their positions in the Raft logs.
+"""Detects when the replicas of repaired servers have caught up, by their positions in the Raft logs.
 
-PD's lists are no substitute: they lag by a heartbeat, and have a replica that is behind only if it needs a snapshot.
+PD's lists are no substitute: they lag by a heartbeat, and show a lagging replica only if it needs a snapshot.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ Replica = tuple[int, str]  # a region or ``PD_GROUP``, and a node
 
 
 def replicas_on(nodes: Collection[str], members: Collection[str], watch: Watch) -> list[Replica]:
-    """Return the replicas of accounts that these nodes have now. ``members`` are those of PD."""
+    """Return the replicas of accounts that these nodes have now. ``members`` are the members of PD."""
     of_stores = [(region.id, store) for region in watch.regions for store in region.voters if store in nodes]
     return [*((PD_GROUP, node) for node in nodes if node in members), *of_stores]
 
 
 async def find_silent(replicas: Sequence[Replica], lookout: Lookout) -> dict[str, str]:
-    """Return the nodes that reveal the state of none of these replicas, each with the reason."""
+    """Return the nodes that report the state of none of these replicas, each with the reason."""
     silent: dict[str, str] = {}
     for node in dict.fromkeys(node for _, node in replicas):
         groups = [group for group, holder in replicas if holder == node]
         answers = await asyncio.gather(*(lookout.replica(group, node) for group in groups[:3]))
-        if all(isinstance(each, str) for each in answers):
+        if all(isinstance(answer, str) for answer in answers):
             silent[node] = str(answers[0])
     return silent
 
@@ -42,7 +42,7 @@ async def lacking_entries(nodes: Collection[str], watch: Watch, lookout: Lookout
     async def count(region: SeenRegion) -> int | None:
         asked = [region.leader, *(store for store in region.voters if store in nodes)]
         leader, *own = await asyncio.gather(*(lookout.replica(region.id, store) for store in asked))
-        lasts = [each.last for each in own if isinstance(each, ReplicaState)]
+        lasts = [state.last for state in own if isinstance(state, ReplicaState)]
         if isinstance(leader, str) or leader.role != "leader" or not lasts or len(lasts) < len(own):
             return None
         return max(leader.committed - max(lasts), 0)
@@ -57,7 +57,7 @@ class CatchUp:
 
     Attributes:
         whole: two times, between which the last replica caught up; None until then.
-        why_not: what the last look has missed, as a phrase.
+        why_not: why a replica had not caught up at the last poll, as a phrase.
     """
 
     def __init__(
@@ -80,11 +80,13 @@ class CatchUp:
         self.whole: tuple[int, int] | None = None
         self.why_not = ""
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Compare each replica that has not caught up yet with its leader."""
         if self.whole is not None:
             return
-        left = [each for each in replicas_on(self._nodes, self._members, self._watch) if each not in self._done]
+        left = [
+            replica for replica in replicas_on(self._nodes, self._members, self._watch) if replica not in self._done
+        ]
         groups = {group: [node for own, node in left if own == group] for group, _ in left}
         reasons = await asyncio.gather(*(self._compare(group, nodes) for group, nodes in groups.items()))
         self.why_not = next(filter(None, reasons), "")
@@ -101,7 +103,7 @@ class CatchUp:
         for node in nodes:
             asked = self._clock.now()
             own = await self._lookout.replica(group, node)
-            if isinstance(own, str):  # that does not prove that it is behind
+            if isinstance(own, str):  # a missing answer does not prove that the replica is behind
                 why_not = f"{node} says nothing of {title}: {own}"
             elif own.term >= leader.term and min(own.last, own.applied + _UNAPPLIED) >= leader.committed:
                 self._done.add((group, node))
@@ -111,7 +113,7 @@ class CatchUp:
         return why_not
 
     async def _leader_of(self, group: int) -> ReplicaState | None:
-        if group == PD_GROUP:  # its etcd may have another leader
+        if group == PD_GROUP:  # the leader of PD's etcd need not be PD's leader
             candidates = sorted(self._members, key=lambda member: member != self._watch.pd_leader)
         else:
             candidates = [region.leader for region in self._watch.regions if region.id == group and region.leader]

@@ -75,13 +75,13 @@ def _announce(planned: PlannedDrill, plans: Sequence[Plan]) -> None:
     if kubernetes := facilities_of(plans[0].cluster).kubernetes:
         say(kubernetes.whereabouts())
     repeats = f", {count(planned.repeats, 'repeat')}" if planned.repeats > 1 else ""
-    expected_ns = planned.repeats * sum(each.expected_ns for each in drills)
+    expected_ns = planned.repeats * sum(drill_plan.expected_ns for drill_plan in drills)
     minutes = "" if spec.simulated else f", {expected_words(expected_ns, spec.preload)}"
     say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}{minutes}")
     for note in dict.fromkeys(note for plan in plans for note in plan.notes):
         say(note)
     announce_notes([plan.cluster for plan in plans], planned.parts)
-    possible = [row.name for each in drills for row in each.rows if not row.why_not]
+    possible = [row.name for drill_plan in drills for row in drill_plan.rows if not row.why_not]
     for limit in planned.limits:
         if limit.failure and limit.failure not in possible:
             say(f"warning: the limit {limit.text!r} will be unknown, because {limit.failure} does not run")

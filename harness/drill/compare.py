@@ -33,7 +33,7 @@ from quorumquake.reports.drill.result import (
 from quorumquake.reports.drill.summary import amount_words, figures_of, rows_of, summary_of
 from quorumquake.reports.terminal.console import as_json, show
 
-# A smaller difference is never relevant. Every loss of B is, unless A has lost transfers too.
+# A smaller difference is never relevant. Every loss of B is relevant, unless A has lost transfers too.
 _FLOORS: Final = {"in-doubt": 5.0, "down": 1.0, "reads-down": 1.0, "failed": 0.02, "slow": 0.02, "whole-again": 2.0}
 _FLOOR_OF_LOSS: Final = 5.0
 _GROW_WITH_LOAD: Final = ("lost", "in-doubt")
@@ -67,7 +67,7 @@ def compare_drills(
 
 
 def _runs_of(drill: DrillResult) -> set[Path]:
-    return {Path(drill.folder, run.folder).resolve() for each in drill.repeats for run in each.runs if run.folder}
+    return {Path(drill.folder, run.folder).resolve() for repeat in drill.repeats for run in repeat.runs if run.folder}
 
 
 def comparison_of(a: DrillResult, b: DrillResult, paths: tuple[str, str]) -> DrillComparison:
@@ -103,14 +103,14 @@ class _Pair:
         old, new = self.lengths = _length(self._a), _length(self._b)
         is_planned = failure not in _OWN_LENGTH and old > 0 and new > 0
         options = [side.settings.get("--failure-time") for side in (a, b)]
-        is_told = all(options) and options[0] != options[1]
-        self.has_other_length = is_planned and (is_told or not math.isclose(old, new, rel_tol=_SAME_LENGTH))
+        has_other_option = all(options) and options[0] != options[1]
+        self.has_other_length = is_planned and (has_other_option or not math.isclose(old, new, rel_tol=_SAME_LENGTH))
         self._unfair: dict[str, str] = {}  # why a column is not judged
         if _payments(a) != _payments(b):
             self._unfair |= dict.fromkeys(_GROW_WITH_LOAD, "it grows with the load, which differs")
         if self.has_other_length:
             self._unfair |= dict.fromkeys(_GROW_WITH_TIME, "it depends on the length of the fault, which differs")
-        self.crowding = next(filter(None, (each.crowding_in(failure) for each in (*a.repeats, *b.repeats))), "")
+        self.crowding = next(filter(None, (repeat.crowding_in(failure) for repeat in (*a.repeats, *b.repeats))), "")
         if self.crowding:
             self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {self.crowding}")
 
@@ -118,8 +118,9 @@ class _Pair:
     def tests(self) -> int:
         """How many of its figures get the rank test."""
         fair = (column for column in _FLOORS if column not in self._unfair)
-        have_lost = all(any(each.least for each in figures_of(rows, "lost")) for rows in (self._a, self._b))
-        return have_lost + sum(bool(figures_of(self._a, column) and figures_of(self._b, column)) for column in fair)
+        have_lost = all(any(figure.least for figure in figures_of(rows, "lost")) for rows in (self._a, self._b))
+        tested = [column for column in fair if figures_of(self._a, column) and figures_of(self._b, column)]
+        return len(tested) + (1 if have_lost else 0)
 
     @property
     def is_skipped(self) -> bool:
@@ -132,7 +133,7 @@ class _Pair:
             if all(row.state != "measured" for row in rows):
                 return ComparedFailure(self.failure, "unknown", why=f"{side} has not measured it: {rows[0].why}")
         columns = {column: self._column(column, tests) for column in COLUMNS}
-        deciding = min(columns.values(), key=lambda each: _FIRST_TO_LAST.index(each.judgement))
+        deciding = min(columns.values(), key=lambda figure: _FIRST_TO_LAST.index(figure.judgement))
         return ComparedFailure(self.failure, deciding.judgement, columns)
 
     def _column(self, column: str, tests: int) -> ComparedFigure:
@@ -162,7 +163,7 @@ class _Pair:
 
 
 def _censored_share(figures: Sequence[Figure]) -> float:
-    return sum(each.most is None for each in figures) / len(figures)
+    return sum(figure.most is None for figure in figures) / len(figures)
 
 
 def _measured(rows: Sequence[Row]) -> int:
@@ -174,12 +175,12 @@ def _length(rows: Sequence[Row]) -> float:
 
 
 def _payments(drill: DrillResult) -> float:
-    return next((each.table.payments for each in drill.repeats if each.table), 0.0)
+    return next((repeat.table.payments for repeat in drill.repeats if repeat.table), 0.0)
 
 
 def _anomalies(drill: DrillResult) -> list[str]:
-    failed = (each for each in drill.repeats if each.code == ExitCode.ANOMALY)
-    return list(dict.fromkeys(name for each in failed for name in each.anomalies))
+    failed = (repeat for repeat in drill.repeats if repeat.code == ExitCode.ANOMALY)
+    return list(dict.fromkeys(name for repeat in failed for name in repeat.anomalies))
 
 
 def _side(path: str, drill: DrillResult) -> DrillSide:
@@ -214,15 +215,15 @@ def _gaps(a: DrillResult, b: DrillResult, pairs: Sequence[_Pair], rows: Sequence
         yield "the drills have measured no failure in common"
     elif missing := [row.failure for row in rows if not row.columns and row.failure not in skipped]:
         yield f"not measured in both drills: {_some(missing)}"
-    unjudged = [each for row in rows for each in row.columns.values() if each.may_be_worse]
-    if repeats := [each for each in unjudged if each.judgement == "more-repeats"]:
+    unjudged = [figure for row in rows for figure in row.columns.values() if figure.may_be_worse]
+    if repeats := [figure for figure in unjudged if figure.judgement == "more-repeats"]:
         yield f"{count(len(repeats), 'figure')} {'needs' if len(repeats) == 1 else 'need'} more repeats"
     if crowding := next((pair.crowding for pair in pairs if pair.crowding), ""):
         yield f"the machine was crowded ({crowding}), so times were not compared"
     elif others := len(unjudged) - len(repeats):
         yield f"{count(others, 'figure')} could be worse, but cannot be judged"
     for name, side in (("A", a), ("B", b)):
-        codes = {side.code, *(run.code for each in side.repeats for run in each.runs)}
+        codes = {side.code, *(run.code for repeat in side.repeats for run in repeat.runs)}
         if codes - {ExitCode.VALID, ExitCode.ANOMALY} or any(row.state == "unknown" for row in side.rows):
             yield f"{name} is incomplete"
 
@@ -231,15 +232,15 @@ def _verdict(
     rows: Sequence[ComparedFailure], new: Sequence[str], gaps: Sequence[str], b: DrillResult
 ) -> tuple[ExitCode, str]:
     """Return the exit code and the headline. ``new`` has the anomalies that only B has."""
-    figures = [each for row in rows for each in row.columns.values()]
+    figures = [figure for row in rows for figure in row.columns.values()]
     phrases = [f"B has {listed(new)}, and A has not"] if new else []
     phrases += [f"B is worse in {where}"] if (where := _where(rows, "worse")) else []
     code = ExitCode.ANOMALY if phrases else ExitCode.UNKNOWN if gaps else ExitCode.VALID
     phrases += gaps
     phrases += [f"B is better in {where}"] if (where := _where(rows, "better")) else []
-    if equal := sum(each.judgement == "equal" for each in figures):
+    if equal := sum(figure.judgement == "equal" for figure in figures):
         phrases.append(f"{equal} of {count(len(figures), 'figure')} {'is' if equal == 1 else 'are'} equal")
-    if unknown := sum(each.judgement == "unknown" and not each.may_be_worse for each in figures):
+    if unknown := sum(figure.judgement == "unknown" and not figure.may_be_worse for figure in figures):
         phrases.append(f"{unknown} cannot be judged")
     if code == ExitCode.VALID and (skipped := [row.failure for row in rows if not row.columns]):
         phrases.append(f"neither drill could have {_some(skipped)}")
@@ -253,7 +254,9 @@ def _some(names: Sequence[str]) -> str:
 
 def _where(rows: Sequence[ComparedFailure], judgement: str) -> str:
     """Name the figures with a judgement: ``store-dies (down, failed) and 2 more``."""
-    columns = {row.failure: [name for name, each in row.columns.items() if each.judgement == judgement] for row in rows}
+    columns = {
+        row.failure: [name for name, figure in row.columns.items() if figure.judgement == judgement] for row in rows
+    }
     found = [f"{failure} ({', '.join(names)})" for failure, names in columns.items() if names]
     return _some(found) if found else ""
 
@@ -291,7 +294,7 @@ def _notes(a: DrillResult, b: DrillResult, pairs: Sequence[_Pair]) -> Iterator[s
     for name, side in (("A", a), ("B", b)):
         if side.code != ExitCode.VALID:
             yield f"{name} did not pass: {side.headline}."
-        tables = [each.table for each in side.repeats if each.table]
+        tables = [repeat.table for repeat in side.repeats if repeat.table]
         remarks = [text for table in tables for text in table.remarks]
         if remarks or any(row.remarks for table in tables for row in table.rows):
             yield f"{name} has remarks beside its figures; read them on its page, {side.page}."

@@ -35,9 +35,10 @@ class Failure(NamedTuple):
 
     Attributes:
         kinds: the faults that can cause it; the first one that the cluster has counts.
-        target: ``store`` and ``zone`` are those that lead the most regions with accounts, and ``pd`` is PD's leader.
+        target: ``store`` is the store that leads the most regions with accounts, ``zone`` the largest zone that leads
+            any, and ``pd`` PD's leader.
         seconds: how long it lasts with the default timers of TiKV and PD; 0 if it ends by itself.
-        parameters: those of the fault.
+        parameters: the parameters of the fault.
         needs_majority: whether the target stops serving, so that others must take over.
         raises_score: whether PD notices it by the store's slow score.
     """
@@ -50,7 +51,7 @@ class Failure(NamedTuple):
     raises_score: bool = False
 
 
-# A server may end itself under a long fault of its disk, which only the outages expect. Kept clusters have none.
+# A server may exit under a long fault of its disk. Only the outage faults expect that; kept clusters lack them.
 _HANGS: Final = ("outage-disk-stall", "disk-stall")
 # An election takes up to 20 s, and a request to a silent store 20 s more. PD evicts a store after about 30 s.
 TABLE: Final = {
@@ -88,8 +89,10 @@ def duration_ns(failure: Failure, timers: Timers, given_s: float | None) -> int:
 
     Slow timers prolong it. Quick ones do not shorten it, so that shares of failed payments stay comparable.
     """
-    if not failure.seconds or given_s:
-        return round(given_s * SECOND) if failure.seconds and given_s else 0
+    if not failure.seconds:
+        return 0
+    if given_s:
+        return round(given_s * SECOND)
     usual = Timers()
     longer_ms = timers.election_ms - usual.election_ms if failure.target != "pd" else 0
     if failure.target != "store":

@@ -21,7 +21,7 @@ from quorumquake.harness.core.interfaces import Checker, Context, Generator, Sec
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
-from quorumquake.harness.drill.disaster.link import Blows
+from quorumquake.harness.drill.disaster.link import DisasterFaults
 from quorumquake.harness.drill.failures import chosen_failures, needs_disks, plan_drill
 from quorumquake.harness.drill.orders import Orders
 from quorumquake.harness.drill.rows import Rows
@@ -45,7 +45,7 @@ from quorumquake.workloads.payments import BALANCE, Payments
 if TYPE_CHECKING:
     from quorumquake.harness.drill.disaster.course import Course
 
-_HELD_NS: Final = 50 * MILLISECOND  # between two looks whether the payments may go on
+_HELD_NS: Final = 50 * MILLISECOND  # between two checks whether paused payments may go on
 
 
 class Drill(RecordedCheck):
@@ -115,16 +115,16 @@ class Drill(RecordedCheck):
         self._orders = Orders()
         self._service = ServiceLevel()
         self._rows: asyncio.Task[None] | None = None
-        self._blows = Blows(self._orders)
+        self._injector = DisasterFaults(self._orders)
         self._disaster: Course | None = None
         if (name := self._plan.rows[0].name) in DISASTERS:
             from quorumquake.harness.drill.disaster import course  # noqa: PLC0415 (it loads Docker)
 
-            self._disaster = course.Course(run, name, self._blows)
+            self._disaster = course.Course(run, name, self._injector)
         return True
 
     def nemesis_ops(self) -> NemesisOps:
-        return self._blows.nemesis_ops() if self._disaster else {}
+        return self._injector.nemesis_ops() if self._disaster else {}
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:

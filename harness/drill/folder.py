@@ -71,7 +71,7 @@ def read_drill(path: Path) -> DrillResult:
     if stored.code == ExitCode.INTERRUPTED:
         runs.append(repeat_of(runs[-1].seed, INTERRUPTED_OUTCOME, folder))
     plan = replace(stored, notes=[] if stored.planned_runs else stored.notes)
-    return with_runs(plan, runs, [DrillLimit.read(each.text) for each in stored.limits])
+    return with_runs(plan, runs, [DrillLimit.read(limit.text) for limit in stored.limits])
 
 
 def _read_one_run(run: RunFolder) -> DrillResult:

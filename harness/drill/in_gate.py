@@ -27,7 +27,7 @@ def plan_drills(
     Args:
         table: the content of ``[drill]``.
         clusters: the options that choose each version of the gate. An upgrade has two, and gets only that failure.
-        of_runs: the options that all runs of the gate have. A drill takes those that the command has.
+        of_runs: the options that all runs of the gate have. A drill uses those that ``quorumquake drill`` has.
         seed: the seed of the first repeat.
 
     Raises:
@@ -52,15 +52,15 @@ def _drills(
         only, own_limits = failures, limits
         if len(cluster) > 1:
             only = (_UPGRADE,) if is_wanted else ()
-            own_limits = [each for each in limits if each.failure in ("", _UPGRADE)]
+            own_limits = [limit for limit in limits if limit.failure in ("", _UPGRADE)]
         elif has_own_drill:
             only = tuple(name for name in failures if name != _UPGRADE)
-            own_limits = [each for each in limits if each.failure != _UPGRADE]
+            own_limits = [limit for limit in limits if limit.failure != _UPGRADE]
         if only or not failures:  # ``PlannedDrill`` refuses an empty list
             release = "-to-".join(cluster.values())
             own = {"only": only, "out": str(Path(options.get("out", RUN["out"].default)) / release)}
             drills.append(PlannedDrill({**options, **read_options(cluster, RUN | SERVERS), **own}, own_limits, release))
-    if idle := [each.text for each in limits if all(each not in drill.limits for drill in drills)]:
+    if idle := [limit.text for limit in limits if all(limit not in drill.limits for drill in drills)]:
         raise UsageError(f"the limit {idle[0]!r} is for a failure that `only` leaves out")
     return drills
 

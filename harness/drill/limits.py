@@ -54,7 +54,7 @@ class DrillLimit(NamedTuple):
 
     @staticmethod
     def read(text: str) -> DrillLimit:
-        """Parse a limit such as ``pd-dies: down < 15s``; raise a UsageError if the text is none."""
+        """Parse a limit such as ``pd-dies: down < 15s``; raise a UsageError if the text is no limit."""
         match = _FORM.fullmatch(text.strip())
         if match is None:
             raise UsageError(f"{text!r} is not a limit of a drill, such as 'down < 30s' or 'pd-dies: failed <= 5%'")
@@ -77,23 +77,27 @@ class DrillLimit(NamedTuple):
     def judge(self, repeats: Sequence[Repeat], rows: Sequence[FailureSummary], named: Sequence[str]) -> LimitOutcome:
         """Return whether the limit holds in every repeat.
 
-        A limit for all failures leaves out those that the cluster cannot have, unless the user has ``named`` them.
+        A limit for all failures skips a failure that the cluster cannot have, unless the user has ``named`` it.
         """
-        left_out = [each.failure for each in rows if each.state == "skipped" and each.failure not in named]
-        failures = [self.failure] if self.failure else [each.failure for each in rows if each.failure not in left_out]
-        by_row = {name: _worst([self._judge_repeat(each, name) for each in repeats]) for name in failures}
+        left_out = [row.failure for row in rows if row.state == "skipped" and row.failure not in named]
+        failures = [self.failure] if self.failure else [row.failure for row in rows if row.failure not in left_out]
+        by_row = {name: _worst([self._judge_repeat(repeat, name) for repeat in repeats]) for name in failures}
         judged = list(by_row.values()) or [_Judged("unknown", "no failure was measured")]
         if self.column == "lost" and not self.failure:  # a transfer can also be lost between two failures
-            judged += [self._judge_total(each) for each in repeats]
+            judged += [self._judge_total(repeat) for repeat in repeats]
         worst = _worst(judged)
         phrases = [f"at worst, {worst.why}" if worst.verdict == "holds" else worst.why]
         if not self.failure and failures:
-            others = [name for name, each in by_row.items() if each.verdict == worst.verdict and each is not worst]
+            others = [
+                name
+                for name, judgement in by_row.items()
+                if judgement.verdict == worst.verdict and judgement is not worst
+            ]
             if others and worst.verdict != "holds":
                 phrases.append(f"{worst.verdict} for {listed(others)}, too")
             without = f", without {listed(left_out)}, which did not run" if left_out else ""
             phrases.append(f"the limit applies to {count(len(failures), 'failure')}{without}")
-        verdicts: dict[str, str] = {name: each.verdict for name, each in by_row.items()}
+        verdicts: dict[str, str] = {name: judgement.verdict for name, judgement in by_row.items()}
         return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts)
 
     def _judge_repeat(self, repeat: Repeat, failure: str) -> _Judged:
@@ -110,7 +114,7 @@ class DrillLimit(NamedTuple):
         if judged.verdict == "holds" and (down := down_of(row, self.column)) and not self._allows(down.unseen):
             unseen = amount_words(down.unseen, "seconds")
             return _Judged("unknown", f"in {row.failure}, an outage of {unseen} could have gone unseen")
-        is_late = self.column in _OF_PLANNED_STARTS and any(each.startswith(HARNESS_LIMIT) for each in row.remarks)
+        is_late = self.column in _OF_PLANNED_STARTS and any(remark.startswith(HARNESS_LIMIT) for remark in row.remarks)
         if judged.verdict == "broken" and is_late:
             return judged._replace(verdict="unknown", why=f"{judged.why}, but the harness did not keep the rate")
         return judged
@@ -138,4 +142,4 @@ class DrillLimit(NamedTuple):
 
 
 def _worst(judged: Sequence[_Judged]) -> _Judged:
-    return min(judged, key=lambda each: (_WORST_FIRST.index(each.verdict), -each.size))
+    return min(judged, key=lambda judgement: (_WORST_FIRST.index(judgement.verdict), -judgement.size))

@@ -34,5 +34,5 @@ class Orders:
         return later(ctx, ctx.time + _POLL_NS) if op is None else op.replace(time=ctx.time)
 
     def update(self, op: Op) -> None:
-        """Receive an entry of the nemesis."""
+        """Receive an invocation or a completion of the nemesis."""
         self._entries.put_nowait(op)

@@ -20,7 +20,7 @@ def parts_of(failures: Sequence[str], options: Mapping[str, Any]) -> list[dict[s
     if not disasters:
         return [{**options, "drill": usual}]
     used = {option for name in disasters for option in DISASTERS[name].options}
-    common = {name: value for name, value in options.items() if name not in used}  # a run refuses an idle option
+    common = {name: value for name, value in options.items() if name not in used}  # a run refuses an unused option
     parts = [common | {"drill": usual}] if usual or options.get("upgrade-to") else []
     common = {name: value for name, value in common.items() if name != "upgrade-to"}
     for name in disasters:
@@ -30,17 +30,17 @@ def parts_of(failures: Sequence[str], options: Mapping[str, Any]) -> list[dict[s
 
 
 def joined(runs: Sequence[Repeat], failures: Sequence[Sequence[str]]) -> Repeat:
-    """Return the runs of one seed as one repeat. ``failures`` has those of each run, even if it has not begun."""
+    """Return the runs of one seed as one repeat. ``failures`` lists the failures of each planned run."""
     runs = [replace(run, table=run.table and _with_folder(run.table, run.folder)) for run in runs]
     if len(failures) == 1:
         return runs[0]
     tables = [run.table for run in runs if run.table]
-    worst = next(run for run in runs if run.code == worst_code(each.code for each in runs))
+    worst = next(run for run in runs if run.code == worst_code(other.code for other in runs))
     crowding = next((run.crowding for run in runs if run.crowding), "")
     calm_rows = [row.failure for run in runs if run.table and not run.crowding for row in run.table.rows]
     return replace(
         worst,
-        table=_joined_table(tables, [name for each in failures for name in each], len(failures)) if tables else None,
+        table=_joined_table(tables, [name for names in failures for name in names], len(failures)) if tables else None,
         anomalies=list(dict.fromkeys(name for run in runs for name in run.anomalies)),
         warnings=list(dict.fromkeys(text for run in runs for text in run.warnings)),
         assumed=list(dict.fromkeys(text for run in runs for text in run.assumed)),
@@ -68,7 +68,7 @@ def _joined_table(tables: Sequence[Table], failures: Sequence[str], runs: int) -
     rows = [row for table in tables for row in table.rows]
     missing = [name for name in failures if name in DISASTERS and name not in {row.failure for row in rows}]
     losses = [table.lost for table in tables if table.lost]
-    total = Transfers(sum(each.count for each in losses), sum(each.money for each in losses))
+    total = Transfers(sum(loss.count for loss in losses), sum(loss.money for loss in losses))
     return replace(
         tables[0],
         rows=[*rows, *(Row(name, "unknown", "its run ended without a table") for name in missing)],

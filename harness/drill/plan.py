@@ -31,15 +31,15 @@ class PlannedDrill:
     """The runs of one drill. Nothing is written before ``open_folder``.
 
     Args:
-        options: those of the command, by name.
+        options: the options of the command, by name.
         limits: what each repeat must keep.
-        release: what it tests, if a gate has several drills.
+        release: the release that the drill tests, if a gate has several drills.
 
     Attributes:
         name: its name among the outcomes of a gate.
         specs: the runs of all repeats, by their names.
         parts: the runs of the first repeat. Each disaster has one of its own.
-        repeats: their number.
+        repeats: the number of repeats.
 
     Raises:
         UsageError: a name or a value is wrong.
@@ -57,10 +57,10 @@ class PlannedDrill:
         self.repeats: int = options.get("repeat", 1)
         parts = parts_of(failures, of_runs)
         self.specs = {
-            ", ".join((self.name, *(part["drill"] if parts[1:] else ()), f"seed {each}")): spec_of(
-                WORKLOAD, part | {"seed": each}, {}
+            ", ".join((self.name, *(part["drill"] if parts[1:] else ()), f"seed {run_seed}")): spec_of(
+                WORKLOAD, part | {"seed": run_seed}, {}
             )
-            for each in range(seed, seed + self.repeats)
+            for run_seed in range(seed, seed + self.repeats)
             for part in parts
         }
         self.parts = list(self.specs.values())[: len(parts)]
@@ -100,14 +100,14 @@ class PlannedDrill:
 
 def as_outcome(result: DrillResult) -> RunOutcome:
     """Return the table of a drill as an entry beside the outcomes of runs."""
-    unmet = [each for each in result.limits if each.verdict != "holds"]
-    reasons = {each.text: f"{each.text}, but {each.why}" for each in unmet}
-    has_anomaly = any(each.code == ExitCode.ANOMALY for each in result.repeats)
+    unmet = [limit for limit in result.limits if limit.verdict != "holds"]
+    reasons = {limit.text: f"{limit.text}, but {limit.why}" for limit in unmet}
+    has_anomaly = any(repeat.code == ExitCode.ANOMALY for repeat in result.repeats)
     return RunOutcome(
         result.code,
         result.folder,
         result.headline,
         ". ".join(reasons.values()) or result.headline,
-        broken_limits=[reasons[each.text] for each in unmet if each.verdict == "broken" and not has_anomaly],
+        broken_limits=[reasons[limit.text] for limit in unmet if limit.verdict == "broken" and not has_anomaly],
         drill=result,
     )

@@ -1,7 +1,7 @@
 """Judges one figure of two drills by the exact rank test of Mann and Whitney.
 
 The test is inverted into an interval for the shift from A to B, as by Hodges and Lehmann. Each difference takes the
-bounds that speak least for a claim, so neither an inexact nor a censored figure can cause one.
+bounds that least support a judgement, so neither an inexact nor a censored figure can cause a false one.
 This is our own code, because SciPy's test gives no interval for censored figures.
 """
 
@@ -18,7 +18,7 @@ from quorumquake.harness.config.command_options import MOST_REPEATS
 from quorumquake.reports.drill.result import Figure, Judgement
 
 RISK: Final = 0.05  # of any false "worse" or "better" in a whole comparison, and of each false "equal"
-RELEVANT_SHARE: Final = 0.25  # of A's median; the elections of Raft alone vary by a third around theirs
+RELEVANT_SHARE: Final = 0.25  # of A's median; the elections of Raft alone vary by a third around their median
 _POWER: Final = 0.8  # the chance of a judgement that the advice on repeats aims for
 _EFFICIENCY: Final = 0.86  # of the rank test against the t-test, at worst
 
@@ -48,7 +48,7 @@ def judge_shift(a: Sequence[Figure], b: Sequence[Figure], floor: float, tests: i
         floor: a smaller difference is never relevant.
         tests: how many figures the comparison tests in all, for Bonferroni's correction.
     """
-    widths = [each.upper - each.least for each in (*a, *b) if each.most is not None]
+    widths = [figure.upper - figure.least for figure in (*a, *b) if figure.most is not None]
     exactness = median(widths) if widths else 0.0
     relevant = max(floor, RELEVANT_SHARE * median(map(_middle, a)))
     margin = relevant + exactness
@@ -101,7 +101,7 @@ def _fewest_repeats(risk: float) -> int:
 
 
 def _repeats_needed(a: Sequence[Figure], b: Sequence[Figure], relevant: float, strict: float | None) -> int:
-    """Estimate the repeats a side that would show a difference at the risk ``strict``, or without that, equality."""
+    """Estimate the repeats per side that show a difference at the risk ``strict``, or equality if that is None."""
     risk = strict or RISK
     old, new = (list(map(_middle, side)) for side in (a, b))
     spread = fmean([variance(side) for side in (old, new) if len(side) > 1] or [0.0])

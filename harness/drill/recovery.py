@@ -15,9 +15,9 @@ from quorumquake.harness.records.drill.entries import Ended
 from quorumquake.nemesis.situation import PD
 
 LIMIT_NS: Final = 300 * SECOND
-_LOOK_NS: Final = 250 * MILLISECOND
-_AFTER_READMISSION_NS: Final = 3 * SECOND  # for the watch to see it
-_PATIENCE_NS: Final = 45 * SECOND  # after which the user learns what blocks
+_POLL_NS: Final = 250 * MILLISECOND
+_AFTER_READMISSION_NS: Final = 3 * SECOND  # until ``Watch`` has seen the end of the eviction
+_PATIENCE_NS: Final = 45 * SECOND  # after this wait, a message says what blocks the recovery
 
 
 class Recovery:
@@ -34,11 +34,11 @@ class Recovery:
         self._silent: dict[str, str] = {}
 
     async def before_baseline(self) -> str:
-        """Wait until PD has nothing against a baseline; return what it still has at the limit, as a phrase."""
+        """Wait until PD reports a healthy cluster. Return the problem that remains at the time limit, if any."""
         began = self._clock.now()
         while (why_not := self._why_pd_is_not_back()) and self._clock.now() < began + LIMIT_NS:
             await self._readmit()
-            await self._pause(_LOOK_NS)
+            await self._pause(_POLL_NS)
         nodes = [node.name for node in self._run.cluster.nodes]
         self._silent = await find_silent(replicas_on(nodes, self._members, self._watch), self._lookout)
         return why_not
@@ -55,7 +55,7 @@ class Recovery:
         has_said = False
         while True:
             if not blind:
-                await catch_up.look()
+                await catch_up.poll()
             why_not = catch_up.why_not or self._service.why_not_back(self._watch.regions, repair[1], clock.now())
             if not why_not and not is_last:
                 readmitted += await self._readmit()
@@ -66,7 +66,7 @@ class Recovery:
             if not has_said and clock.now() >= repair[1] + _PATIENCE_NS:
                 has_said = True
                 self._run.watcher.say(f"waiting up to {LIMIT_NS // SECOND} s after {failure}, because {why_not}")
-            await self._pause(_LOOK_NS if catch_up.why_not else SECOND)
+            await self._pause(_POLL_NS if catch_up.why_not else SECOND)
 
     def _why_pd_is_not_back(self) -> str:
         watch = self._watch
@@ -86,7 +86,7 @@ class Recovery:
         return next(iter(reasons), "")
 
     async def _readmit(self) -> Sequence[str]:
-        """End the eviction of stores that PD no longer takes for slow, and return them. It would evict others again."""
+        """End the evictions and return the stores, unless one is still slow: PD would evict that store again."""
         evicted = self._watch.evicted
         scores = [self._watch.slow_score(store) for store in evicted]
         if not self._may_readmit or not scores or self._watch.stores is None or max(scores) >= SLOW_SCORE:

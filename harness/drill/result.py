@@ -57,7 +57,7 @@ def repeat_of(seed: int, outcome: RunOutcome, folder: Path) -> Repeat:
         table=table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.folder else None,
         anomalies=outcome.anomalies,
         warnings=[
-            *(each.text for each in shown_warnings(outcome)),
+            *(warning.text for warning in shown_warnings(outcome)),
             *map(reported_phrase, outcome.reported or ()),
             *([f"The machine was crowded, which lengthens the times: {outcome.crowding}."] if outcome.crowding else []),
         ],
@@ -71,7 +71,7 @@ def planned_result(specs: Sequence[RunSpec], page: Path, of_files: Mapping[str, 
     """Return the result of a drill before its first run.
 
     Args:
-        specs: those of the runs of the first repeat.
+        specs: the specs of the runs of the first repeat.
         page: where the page will be. The folders of the repeats are relative to its folder.
         of_files: the settings in the user's files for the servers.
         repeats: how many are planned.
@@ -87,9 +87,9 @@ def planned_result(specs: Sequence[RunSpec], page: Path, of_files: Mapping[str, 
         page=str(page),
         repeats=[Repeat(spec.seed, "", ExitCode.UNKNOWN, verdict_of(ExitCode.UNKNOWN), _NOT_ENDED)],
         rows=[],
-        settings={name: value for each in specs[::-1] for name, value in _options_of(each).items()} | dict(of_files),
-        named=[name for each in specs for name in _named_in(each)],
-        parts=[list(each.drill or ()) for each in specs],
+        settings={name: value for part in specs[::-1] for name, value in _options_of(part).items()} | dict(of_files),
+        named=[name for part in specs for name in _named_in(part)],
+        parts=[list(part.drill or ()) for part in specs],
         planned_runs=repeats * len(specs),
     )
 
@@ -117,7 +117,7 @@ def with_repeats(
         drill,
         repeats=list(repeats),
         rows=rows,
-        limits=[each.judge(repeats, rows, drill.named) for each in limits],
+        limits=[limit.judge(repeats, rows, drill.named) for limit in limits],
         facts=merged_facts(run_facts(run) | _recorded_facts(run) for run in folders),
         settings=drill.settings | _recorded_settings(folders),
     )
@@ -137,7 +137,7 @@ def _shortfall(drill: DrillResult, runs: int) -> str:
 
 
 def _named_in(spec: RunSpec) -> list[str]:
-    """Return the failures that the user has named, without those of the default list."""
+    """Return the failures that the user has named, without those that only ``all`` selects."""
     names = [*(spec.drill or ()), *([UPGRADE] if spec.releases[1:] else ())]
     return [name for name in dict.fromkeys(names) if name != ALL]
 

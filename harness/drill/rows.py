@@ -37,7 +37,7 @@ _UPGRADE_TRIES: Final = 30  # for each server, while the cluster is not ready fo
 _TARGET_NS: Final = 120 * SECOND  # the longest wait until a target is ready for its failure
 _REST_NS: Final = 5 * SECOND  # without a move of a leader
 _AWAIT_REST_NS: Final = 40 * SECOND  # at most, because a busy cluster never rests
-_FRESH_SCORE: Final = 2  # a slow score doubles every 3 s, so PD evicts a store with a higher one too early
+_FRESH_SCORE: Final = 2  # a slow score doubles every 3 s, so PD evicts a store with a higher score too early
 
 
 class _Outcome(NamedTuple):
@@ -49,7 +49,7 @@ class _Outcome(NamedTuple):
 
 
 class Rows:
-    """The course of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments."""
+    """Runs the rows of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments."""
 
     def __init__(
         self,
@@ -136,7 +136,7 @@ class Rows:
     # The target.
 
     async def _await_rest(self) -> None:
-        """Let PD give leaders back to a store that has returned, or it would take them from the next target."""
+        """Wait until leaders stop moving, or PD would move them from the next target to a store that has returned."""
         deadline = self._clock.now() + _AWAIT_REST_NS
         while (until := min(self._watch.restless_at + _REST_NS, deadline)) > self._clock.now():
             await self._clock.sleep_until(until)
@@ -190,7 +190,7 @@ class Rows:
     # The fault.
 
     async def _inject(self, fault: PlannedFault) -> _Outcome:
-        """Inject a fault once, and repair it. One that is not verified has no figures, so it ends at once."""
+        """Inject a fault once, and repair it. An unverified fault has no figures, so it is repaired at once."""
         done = await self._orders.carry_out(fault.start_op())
         nodes = done.value.get("targets", ())
         if not fault.duration:

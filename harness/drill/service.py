@@ -53,7 +53,7 @@ class ServiceLevel:
         return self._usual_payments
 
     def why_not_back(self, regions: Sequence[SeenRegion], since: int, now: int) -> str:
-        """Return what the last seconds lack, as a phrase; empty if nothing. Payments due before ``since`` are late."""
+        """Return why service is below the baseline; empty if it is back. Ignore payments due before ``since``."""
         if now - since < WINDOW_NS:
             return "the payments were not watched for long enough"
         ok: Counter[int] = Counter()
@@ -63,7 +63,7 @@ class ServiceLevel:
                 (ok if payment.is_ok else failed).update(payment.accounts)
 
         def is_short(accounts: range) -> bool:
-            usual, found, errors = (_sum_of(each, accounts) for each in (self._usual, ok, failed))
+            usual, found, errors = (_sum_of(counts, accounts) for counts in (self._usual, ok, failed))
             expected = usual * WINDOW_NS / self._baseline_ns
             return found < _NEAR * expected - _DEVIATIONS * math.sqrt(expected) or (errors > 0 and not found)
 

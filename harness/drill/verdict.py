@@ -16,13 +16,13 @@ def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool
     """Return the exit code and the headline, which names any loss.
 
     Args:
-        drill: it has its repeats, its rows and the outcomes of its limits.
+        drill: the result with its repeats, its rows and the outcomes of its limits.
         shortfall: which of its planned runs it lacks, as a phrase; empty if none.
         is_interrupted: whether the user has stopped it.
     """
     where = f" on {drill.tested}"
-    of_runs = worst_code(each.code for each in drill.repeats)
-    broken = [each.text for each in drill.limits if each.verdict == "broken"]
+    of_runs = worst_code(repeat.code for repeat in drill.repeats)
+    broken = [limit.text for limit in drill.limits if limit.verdict == "broken"]
     gaps = list(filter(None, (_gap(drill), shortfall)))
     own = ExitCode.ANOMALY if broken else ExitCode.UNKNOWN if gaps else ExitCode.VALID
     code = worst_code([of_runs, own, ExitCode.INTERRUPTED if is_interrupted else ExitCode.VALID])
@@ -36,8 +36,8 @@ def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool
     elif code == ExitCode.UNKNOWN and gaps:
         words = f"Unknown{where}: {'; '.join(gaps)}"
     else:
-        words = _of_runs([each for each in drill.repeats if each.code == of_runs], len(drill.repeats), where)
-    first, *others = (run for each in drill.repeats for run in each.runs)
+        words = _of_runs([repeat for repeat in drill.repeats if repeat.code == of_runs], len(drill.repeats), where)
+    first, *others = (run for repeat in drill.repeats for run in repeat.runs)
     names_loss = not others and words == first.headline and any(map(is_permitted_loss, first.assumed))
     return code, "; ".join(filter(None, (words, "" if names_loss else loss_phrase(drill.repeats))))
 
@@ -47,13 +47,13 @@ def _gap(drill: DrillResult) -> str:
     rows = drill.rows
     lacking = [row for row in rows if row.state == "unknown" or (row.state == "skipped" and row.failure in drill.named)]
     if all(not row.measured for row in rows):
-        has_reason = lacking and any(each.table for each in drill.repeats)
+        has_reason = lacking and any(repeat.table for repeat in drill.repeats)
         return "no failure was measured" + (f", because {lacking[0].why}" if has_reason else "")
     if lacking:
         which = listed([row.failure for row in lacking]) if len(lacking) < 4 else count(len(lacking), "failure")
         always = " in every repeat" if any(row.measured for row in lacking) else ""
         return f"{which} {'was' if len(lacking) == 1 else 'were'} not measured{always}"
-    undecided = [each.text for each in drill.limits if each.verdict == "unknown"]
+    undecided = [limit.text for limit in drill.limits if limit.verdict == "unknown"]
     return f"the drill does not decide {listed(undecided)}" if undecided else ""
 
 
@@ -66,7 +66,7 @@ def _of_runs(worst: Sequence[Repeat], repeats: int, where: str) -> str:
 def loss_phrase(repeats: Sequence[Repeat]) -> str:
     """Name the lost and the torn transfers; empty if none is known."""
     lost = known_losses(repeats).count
-    rows = [row for each in repeats if each.table for row in each.table.rows]
+    rows = [row for repeat in repeats if repeat.table for row in repeat.table.rows]
     torn = sum(row.aftermath.torn.count for row in rows if row.aftermath and row.aftermath.torn)
     phrases = [f"{count(number, 'transfer')} {how}" for number, how in ((lost, "lost"), (torn, "torn")) if number]
     is_permitted = lost > 0 and all(map(_are_losses_permitted, repeats))
@@ -74,7 +74,7 @@ def loss_phrase(repeats: Sequence[Repeat]) -> str:
 
 
 def _are_losses_permitted(repeat: Repeat) -> bool:
-    """Return whether each loss of a repeat is that of a disaster whose run calls it permitted."""
+    """Return whether each loss of a repeat comes from a disaster, and the disaster's run judged it permitted."""
     rows = repeat.table.rows if repeat.table else []
     losses = [row.lost.count for row in rows if row.lost and row.lost.count]
     return sum(losses) == known_losses([repeat]).count and len(losses) <= sum(map(is_permitted_loss, repeat.assumed))
@@ -84,19 +84,21 @@ def _achieved(drill: DrillResult) -> str:
     repeats, rows = drill.repeats, drill.rows
     skipped = [row.failure for row in rows if row.state != "measured"]
     total = f"{len(rows) - len(skipped)} of {len(rows)} failures" if skipped else count(len(rows), "failure")
-    is_audited = all(each.table and each.table.lost for each in repeats)
+    is_audited = all(repeat.table and repeat.table.lost for repeat in repeats)
     phrases = [
         f"{total} measured" + (f" {len(repeats)} times" if len(repeats) > 1 else ""),
         loss_phrase(repeats) or ("nothing lost" if is_audited else "losses unknown"),
         *([f"{count(len(drill.limits), 'limit')} kept"] if drill.limits else []),
     ]
-    assumed = (phrase for each in repeats for phrase in each.assumed if not is_permitted_loss(phrase))  # named above
+    assumed = (
+        phrase for repeat in repeats for phrase in repeat.assumed if not is_permitted_loss(phrase)
+    )  # named above
     remarks = [*_failures_of_baseline(repeats), *assumed]
     remarks += [f"not run: {', '.join(skipped)}"] if skipped else []
     return "; ".join([", ".join(phrases), *dict.fromkeys(remarks)])
 
 
 def _failures_of_baseline(repeats: Sequence[Repeat]) -> list[str]:
-    baselines = [each.table.baseline for each in repeats if each.table and each.table.baseline]
-    shares = [each.failed / each.due for each in baselines if has_failures(each)]
+    baselines = [repeat.table.baseline for repeat in repeats if repeat.table and repeat.table.baseline]
+    shares = [baseline.failed / baseline.due for baseline in baselines if has_failures(baseline)]
     return [f"{max(shares):.0%} of the payments failed even without a fault"] if shares else []

@@ -22,12 +22,12 @@ _STRAIN_NS: Final = 2 * SECOND
 
 
 class Watch:
-    """Asks each question in a task of its own, so that a PD that hangs delays nothing else.
+    """Polls PD. Each kind of request has a task of its own, so that a request that hangs delays no other kind.
 
     Attributes:
-        regions: the last ones that had all accounts. A region without a known leader keeps its previous one.
+        regions: the last list that covered all accounts. A region without a known leader keeps its previous leader.
         pd_leader: empty while PD has none, or does not answer.
-        last_pd_leader: the last one that it had.
+        last_pd_leader: the last known leader of PD.
         stores: None while PD does not answer.
         evicted: the stores that PD has last listed as slow.
         restless_at: when a leader has last moved, or a store was last unable to take leaders.
@@ -45,15 +45,15 @@ class Watch:
         self.restless_at = 0
         self.last_pd_leader = ""
         self._total = self._recorded_total = 0
-        self._answered: Counter[str] = Counter()  # when each question was last asked with success
+        self._answered: Counter[str] = Counter()  # when the last successful poll of each kind began
 
     def loops(self, *, is_real: bool) -> list[Coroutine[Any, Any, None]]:
         """Return the coroutines that watch until they are cancelled."""
         return [
             self._repeat(self._count_regions, _COUNT_NS),
-            self._repeat(self._look_at_regions, _REGIONS_NS),
-            self._repeat(self._look_at_pd, _SERVERS_NS),
-            self._repeat(self._look_at_stores, _SERVERS_NS),
+            self._repeat(self._poll_regions, _REGIONS_NS),
+            self._repeat(self._poll_pd, _SERVERS_NS),
+            self._repeat(self._poll_stores, _SERVERS_NS),
             *([self._measure_strain()] if is_real and platform.system() == "Linux" else []),
         ]
 
@@ -66,7 +66,7 @@ class Watch:
         replicas = sorted({len(region.voters) for region in self.regions})
         facts = {
             "stores": str(len(self.stores.states)) if self.stores else "",
-            "replicas": either([str(each) for each in replicas]),
+            "replicas": either([str(voters) for voters in replicas]),
             "machine of the harness": _describe_machine() if is_real else "",
         }
         return {name: fact for name, fact in facts.items() if fact}
@@ -75,36 +75,36 @@ class Watch:
         """Return a store's slow score; 0 if it is not known."""
         return self.stores.slow_scores.get(store, 0) if self.stores else 0
 
-    async def _repeat(self, look: Callable[[int], Awaitable[None]], every_ns: int) -> None:
+    async def _repeat(self, poll: Callable[[int], Awaitable[None]], every_ns: int) -> None:
         while True:
             began = self._clock.now()
-            await look(began)
+            await poll(began)
             await self._clock.sleep_until(max(began + every_ns, self._clock.now() + _REGIONS_NS // 2))
 
     async def _count_regions(self, _: int) -> None:
         self._total = await self._lookout.count_regions() or self._total
 
-    async def _look_at_regions(self, began: int) -> None:
+    async def _poll_regions(self, began: int) -> None:
         found = await self._lookout.regions() or []
-        if [0, *(each.keys.stop for each in found)] != [*(each.keys.start for each in found), self._accounts]:
+        if [0, *(region.keys.stop for region in found)] != [*(region.keys.start for region in found), self._accounts]:
             return
         # A new leader of PD lists regions without their leaders, which says nothing of when those changed.
-        is_complete = all(each.leader for each in found)
-        before = {each.id: each.leader for each in self.regions}
-        found = [each._replace(leader=each.leader or before.get(each.id, "")) for each in found]
+        is_complete = all(region.leader for region in found)
+        before = {region.id: region.leader for region in self.regions}
+        found = [region._replace(leader=region.leader or before.get(region.id, "")) for region in found]
         has_moved = _places(found) != _places(self.regions)
         if has_moved:
             self.restless_at = self._clock.now()
         if has_moved or self._total != self._recorded_total:
-            of_accounts = [each.id for each in found for _ in each.keys]
-            leaders = {each.id: each.leader for each in found if each.leader}
+            of_accounts = [region.id for region in found for _ in region.keys]
+            leaders = {region.id: region.leader for region in found if region.leader}
             self._record(Regions(self._clock.now(), self._answered["regions"], of_accounts, leaders, self._total))
             self._recorded_total = self._total
         if is_complete:
             self._answered["regions"] = began
         self.regions = found
 
-    async def _look_at_pd(self, began: int) -> None:
+    async def _poll_pd(self, began: int) -> None:
         found = await self._lookout.pd_leader()
         self.pd_leader = found or ""
         if found and self.last_pd_leader not in ("", found):
@@ -113,7 +113,7 @@ class Watch:
         if found is not None:
             self._answered["pd"] = began
 
-    async def _look_at_stores(self, began: int) -> None:
+    async def _poll_stores(self, began: int) -> None:
         self.stores = await self._lookout.stores()
         if self.stores and (self.stores.busy or self.evicted):
             self.restless_at = self._clock.now()
@@ -137,7 +137,7 @@ class Watch:
 
 
 def _places(regions: list[SeenRegion]) -> list[tuple[int, range, str]]:
-    return [(each.id, each.keys, each.leader) for each in regions]
+    return [(region.id, region.keys, region.leader) for region in regions]
 
 
 def _describe_machine() -> str:

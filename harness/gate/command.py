@@ -140,7 +140,7 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
                 break
             before = time.monotonic()
             outcomes |= run_round(specs, runner, planned.limits, live)
-            if interrupted := any(each.code == ExitCode.INTERRUPTED for each in outcomes.values()):
+            if interrupted := any(outcome.code == ExitCode.INTERRUPTED for outcome in outcomes.values()):
                 break
             longest_s = max(longest_s, time.monotonic() - before)
     done = sum(specs.keys() <= outcomes.keys() for specs in rounds)
@@ -154,10 +154,10 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
 
 
 def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDrill]) -> list[dict[str, RunSpec]]:
-    """Return the runs of each repetition: those of one seed, and one repeat of each drill."""
+    """Return the runs of each repetition: the runs of one seed, and one repeat of each drill."""
     of_drills = ([{name: spec} for name, spec in drill.specs.items()] for drill in drills)
     together = itertools.zip_longest(of_seeds, *of_drills, fillvalue={})
-    return [{name: spec for specs in each for name, spec in specs.items()} for each in together]
+    return [{name: spec for specs in repetition for name, spec in specs.items()} for repetition in together]
 
 
 def _waves(rounds: Sequence[dict[str, RunSpec]], jobs: int) -> Iterator[dict[str, RunSpec]]:

@@ -11,7 +11,7 @@ from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name
 
-UNNAMED_FAULTS: Final = ("all",)  # of a file that names none: this very object
+UNNAMED_FAULTS: Final = ("all",)  # the default of ``nemesis``; code compares it by identity
 USUAL_SEEDS: Final = "1-3"
 _OWN_KEYS: Final = {"nemesis": "nemesis", "seed": "seeds", "version": "versions"}  # by the options that they set
 
@@ -26,7 +26,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
         upgrade: whether further runs upgrade a cluster from the first version to the last while clients work.
         seeds: each is a repetition of all combinations. None: ``USUAL_SEEDS``.
         known: a file with anomalies that do not fail the gate, as for ``--known``.
-        budget: how long all runs may take, if there is a limit. It drops repetitions, but never the first one.
+        budget: how long all runs may take, if there is a limit. Only repetitions after the first are dropped.
         limits: what every run must keep, such as ``p99 < 200ms``.
         require: what the runs of each release must have reached together, such as ``flushes >= 10``.
         options: options of ``quorumquake run`` for all runs.

@@ -58,7 +58,7 @@ class GateLimit(NamedTuple):
 
 
 class Requirement(NamedTuple):
-    """How often a gate's runs must reach an event of the reach table, such as flushes. With fewer, it is unknown."""
+    """How often a gate's runs must reach an event of the reach table, such as flushes. Fewer make it unknown."""
 
     row: str
     least: int
@@ -89,8 +89,8 @@ def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutc
     """
     found: dict[str, RunOutcome] = {}
     for release, outcomes in groups.items():
-        reach = total_reach(each.reach for each in outcomes if each.reach)
-        if missing := [words for each in required if (words := each.shortfall(reach))]:
+        reach = total_reach(outcome.reach for outcome in outcomes if outcome.reach)
+        if missing := [words for requirement in required if (words := requirement.shortfall(reach))]:
             found[", ".join(filter(None, ("require", release)))] = RunOutcome(
                 ExitCode.UNKNOWN,
                 "",
@@ -103,12 +103,14 @@ def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutc
 
 def unmeasured(limits: Sequence[GateLimit], groups: Mapping[str, Sequence[RunOutcome]]) -> dict[str, RunOutcome]:
     """Return an "unknown" outcome ``limits, RELEASE`` for each release whose runs never measured a limited recovery."""
-    missing = [f"{each.text}, but no run had a fault to recover from" for each in limits if each.measure == _RECOVERY]
+    missing = [
+        f"{limit.text}, but no run had a fault to recover from" for limit in limits if limit.measure == _RECOVERY
+    ]
     outcome = RunOutcome(ExitCode.UNKNOWN, "", "A limit was not tested", "; ".join(missing), missing=missing)
     return {
         ", ".join(filter(None, ("limits", release))): outcome
         for release, outcomes in groups.items()
-        if missing and not any(_RECOVERY in each.measures for each in outcomes)
+        if missing and not any(_RECOVERY in run.measures for run in outcomes)
     }
 
 
@@ -116,7 +118,7 @@ def margins(limits: Sequence[GateLimit], outcomes: Collection[RunOutcome]) -> di
     """Return for the text of each limit the worst figure of these runs, or that none has measured it."""
     found = {}
     for limit in limits:
-        values = [each.measures[limit.measure] for each in outcomes if limit.measure in each.measures]
+        values = [outcome.measures[limit.measure] for outcome in outcomes if limit.measure in outcome.measures]
         worst = max if limit.holds is operator.lt else min
         found[limit.text] = f"at worst {limit.figure(worst(values))}" if values else "not measured"
     return found
@@ -127,16 +129,16 @@ def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
 
     A valid outcome fails if a limit is broken, and becomes unknown if the run lacks the measure of a limit.
 
-    Known anomalies excuse no broken limit, but a crowded machine makes it unknown.
+    Known anomalies excuse no broken limit, but on a crowded machine a broken limit makes the outcome unknown.
     """
     broken = [
-        f"{each.text}, but it was {each.figure(outcome.measures[each.measure])}"
-        for each in limits
-        if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
+        f"{limit.text}, but it was {limit.figure(outcome.measures[limit.measure])}"
+        for limit in limits
+        if limit.measure in outcome.measures and not limit.holds(outcome.measures[limit.measure], limit.value)
     ]
-    idle = [each for each in limits if each.measure in _UNMEASURED and each.measure not in outcome.measures]
-    if outcome.code == ExitCode.VALID and idle and not broken:
-        summary = f"{idle[0].text}, but {_UNMEASURED[idle[0].measure]}"
+    untested = [limit for limit in limits if limit.measure in _UNMEASURED and limit.measure not in outcome.measures]
+    if outcome.code == ExitCode.VALID and untested and not broken:
+        summary = f"{untested[0].text}, but {_UNMEASURED[untested[0].measure]}"
         return msgspec.structs.replace(
             outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
         )

@@ -52,13 +52,15 @@ class LockstepTrial(ProgramTrial):
     def carry_out(self) -> RunOutcome:
         """Carry out the search. Move the findings that do not fail the gate from ``findings`` to ``reported``."""
         outcome = super().carry_out()
-        failing = [each for each in outcome.findings if not each.only_reported]
+        failing = [finding for finding in outcome.findings if not finding.only_reported]
         return replace(
             outcome,
-            summary=" ".join(each.summary for each in failing) or outcome.summary,
-            anomalies=[name for name in dict.fromkeys(outcome.anomalies) if any(name == each.name for each in failing)],
+            summary=" ".join(finding.summary for finding in failing) or outcome.summary,
+            anomalies=[
+                name for name in dict.fromkeys(outcome.anomalies) if any(name == finding.name for finding in failing)
+            ],
             findings=failing,
-            reported=[each for each in outcome.findings if each.only_reported] or UNSET,
+            reported=[finding for finding in outcome.findings if finding.only_reported] or UNSET,
         )
 
 
@@ -69,7 +71,7 @@ def plan_lockstep(
 
     Args:
         table: the content of ``[lockstep]``.
-        versions: those of the gate.
+        versions: the versions of the gate.
         of_runs: the options that all runs of the gate have.
         seed: the seed of the programs.
 
@@ -92,7 +94,7 @@ def plan_lockstep(
 
 
 def _require_fitting(options: Mapping[str, Any]) -> None:
-    """Refuse before the first run what ``fuzz`` would refuse."""
+    """Raise a UsageError before the first run if ``fuzz`` would refuse these options."""
     require_names("kind of step", options.get("without", ()), KINDS - BASIC, "[lockstep]: ")
     require_names("kind of step that depends on the version", options.get("with", ()), REQUESTS_SINCE, "[lockstep]: ")
     sized = options if options.get("topology") else {**_SMALLEST, **options}

@@ -25,7 +25,7 @@ from quorumquake.reports.terminal.first_screen import some_of
 def dropped_by_budget(gate: GateFile, rounds: Sequence[Mapping[str, RunSpec]], done: int) -> dict[str, RunOutcome]:
     """Return the entry ``budget`` if only the first ``done`` repetitions ran.
 
-    It is unknown if the file asked for a dropped run, by ``seeds`` or by the ``repeat`` of a drill.
+    The entry is unknown if the file asked for a dropped run, by ``seeds`` or by the ``repeat`` of a drill.
     """
     dropped = {name: spec for specs in rounds[done:] for name, spec in specs.items()}
     if not dropped:
@@ -40,7 +40,7 @@ def dropped_by_budget(gate: GateFile, rounds: Sequence[Mapping[str, RunSpec]], d
 
 
 class StoredGate:
-    """The file with a gate's result below ``out``. It is unknown from the start, in case the gate is killed.
+    """The file with a gate's result below ``out``. It says "unknown" at first, in case the gate is killed.
 
     Raises:
         EnvironmentFailure: the file cannot be written.
@@ -60,8 +60,10 @@ class StoredGate:
     def conclude(self, outcomes: Mapping[str, RunOutcome], code: ExitCode) -> ExitCode:
         """Store the outcomes. Return ``code``, or at least ENVIRONMENT if that fails."""
         entries = [
-            GateEntry(name, each.verdict, each.headline, each.summary, each.folder and self._below(each.folder))
-            for name, each in outcomes.items()
+            GateEntry(
+                name, outcome.verdict, outcome.headline, outcome.summary, outcome.folder and self._below(outcome.folder)
+            )
+            for name, outcome in outcomes.items()
         ]
         result = replace(self._result, code=code, headline=outcomes_headline(outcomes), entries=entries)
         return try_writing(lambda: RunFolder.write_json(self._path, result), code)

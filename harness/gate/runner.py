@@ -55,7 +55,7 @@ class GateRunner:
             on_end(left.pop(place), outcome)
 
         chosen = (
-            dataclasses.replace(each, no_keep_data=each.no_keep_data or self._has_data) for each in specs.values()
+            dataclasses.replace(spec, no_keep_data=spec.no_keep_data or self._has_data) for spec in specs.values()
         )
         run_each(map(RunTrial, chosen), workers_of(self._executor, slots, 1), record)
         for place in list(left):

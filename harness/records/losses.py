@@ -38,7 +38,7 @@ class _Table(msgspec.Struct):
 def loss_words(audit: Mapping[str, Any], drill: Mapping[str, Any]) -> str:
     """Return ``30 acknowledged transfers worth 1,545 lost``; empty if no transfer is lost or torn.
 
-    The arguments are the details of the two checkers with these names.
+    The arguments are the ``details`` of the verdicts of the checkers ``audit`` and ``drill``.
     """
     try:
         found, table = msgspec.convert(audit, _Audit), msgspec.convert(drill.get("table") or {}, _Table)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from quorumquake.cluster.tikv.pd.api import PdApi
 
 _WHOLE: Final = (TABLE_PREFIX, TABLE_END)
-_RULES: Final = 3  # the first one has the whole table
+_RULES: Final = 3  # PD's label rules; the first covers the whole table
 _LOAD_CHANCE: Final = (3, 4)
 _PAUSE_MS: Final = (200, 2500)
 

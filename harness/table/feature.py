@@ -33,7 +33,7 @@ def _has_keyspaces(spec: RunSpec) -> bool:
 
 
 def _names_lookups(given: Mapping[str, Any]) -> bool:
-    """Return whether the user asks for lookups. A saved scenario does not: it writes every option, also defaults."""
+    """Return whether the user asks for lookups. A saved scenario does not count: it lists the defaults too."""
     is_saved = all(option.name in given for option in Table.OPTIONS if option.name != MIN_LOOKUPS)
     return given.get(LOOKUPS) == "on" and not is_saved
 
@@ -79,7 +79,7 @@ class TableReads(Feature):
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
 
         versions = releases.versions_by_store(self.run.cluster.describe()).values()
-        if _has_keyspaces(self.spec) or any(releases.lacks(each, releases.INDEX_LOOKUP) for each in versions):
+        if _has_keyspaces(self.spec) or any(releases.lacks(version, releases.INDEX_LOOKUP) for version in versions):
             cast("Table", self.run.workload).queries.has_lookups = False
         yield
 

@@ -1,4 +1,4 @@
-"""The course of a disaster: its prelude, the blow, and the recovery."""
+"""The course of a disaster: its prelude, the loss of the servers, and the recovery."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.drill.catch_up import lacking_entries
 from quorumquake.harness.drill.disaster.forced import ForcedRecovery, Process, go_process
-from quorumquake.harness.drill.disaster.link import Blows, Link
+from quorumquake.harness.drill.disaster.link import DisasterFaults, Link
 from quorumquake.harness.drill.disaster.options import FLUSH, HEARTBEAT, LINK_DOWN_S, prelude_of
 from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude
 from quorumquake.harness.drill.disaster.restore import Backups
@@ -39,20 +39,20 @@ from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.workloads.payments import Payments
 
-_LOOK_S: Final = 1.0  # for an answer of PD about its state
-_AFTER_ASYNC_S: Final = 15.0  # of service without the second site
-_HEARTBEATS: Final = 3  # of the stores, until all have heard of async
+_POLL_S: Final = 1.0  # the timeout for PD's answer about its state, and the pause between reads of its state file
+_AFTER_ASYNC_S: Final = 15.0  # how long the first site serves alone
+_HEARTBEATS: Final = 3  # so many store heartbeats pass until all stores know the state async
 
 
 class Course:
     """One disaster. Use it as a context during the run; ``carry_out`` follows the baseline.
 
     Attributes:
-        blows: its operations of the nemesis.
-        holds_load: whether no payment may begin now.
+        injector: runs the faults of the disaster as operations of the nemesis.
+        holds_load: whether the payments are paused.
     """
 
-    def __init__(self, run: Run, name: str, blows: Blows) -> None:
+    def __init__(self, run: Run, name: str, injector: DisasterFaults) -> None:
         self._run = run
         self._spec = run.features.spec
         self._name = name
@@ -64,7 +64,7 @@ class Course:
         self._near, self._far = self._sides()
         self._stack = contextlib.AsyncExitStack()
         self._tasks: list[asyncio.Task[NoReturn]] = []
-        self.blows = blows
+        self.injector = injector
         self.holds_load = False
         if self._disaster.is_final:
             self._workload.expect_disaster()
@@ -78,13 +78,13 @@ class Course:
 
     @contextlib.asynccontextmanager
     async def prepared(self, keys: Sequence[bytes], record: Callable[[Entry], None]) -> AsyncIterator[None]:
-        """Start what must run before the disaster. ``keys`` are those of the accounts. Raises EnvironmentFailure."""
+        """Start what must run before the disaster. ``keys`` are the accounts' keys. Raises EnvironmentFailure."""
         self._keys = keys
         self._record = record
         cluster = self._cluster
         members = [cluster.servers[node].host_port for node in members_among(self._near)] or cluster.pd_addresses
         async with self._stack as stack:
-            self._api = RecoveryApi(members, _LOOK_S, cluster.api.access)
+            self._api = RecoveryApi(members, _POLL_S, cluster.api.access)
             stack.push_async_callback(self._api.close)
             self._backups = Backups(self._run) if self._disaster.hits == "all" else None
             opened = self._backups.open_process() if self._backups else go_process(self._run)
@@ -110,14 +110,14 @@ class Course:
                 raise ended
 
     async def carry_out(self, title: str, lookout: Lookout, watch: Watch, recovery: Recovery) -> None:
-        """Record the row. Raise NotApplicable if it cannot begin."""
+        """Run the prelude, the disaster and the recovery, and record them. Raise NotApplicable if the prelude fails."""
         cluster = self._cluster
         stores = stores_among(list(cluster.hosts))
         self._link = Link(
-            cluster.faults, self.blows, self._clock, self._record, near=self._near, far=self._far, stores=stores
+            cluster.faults, self.injector, self._clock, self._record, near=self._near, far=self._far, stores=stores
         )
         try:
-            moment = await self._lead_up()
+            moment = await self._run_prelude()
         except NotApplicable:
             await self._link.set("up")
             raise
@@ -130,13 +130,15 @@ class Course:
         self._record(ended)
 
     def _seconds(self, setting: str, default: str) -> float:
-        return max(duration_ms(each, setting, default) for each in self._cluster.setup.settings_of_stores()) / 1000
+        return (
+            max(duration_ms(of_store, setting, default) for of_store in self._cluster.setup.settings_of_stores()) / 1000
+        )
 
-    async def _lead_up(self) -> list[str]:
-        """Carry out all that comes before the disaster, and describe it."""
+    async def _run_prelude(self) -> list[str]:
+        """Carry out the steps before the disaster, and return a sentence on each."""
         if self._states:  # PD changes no state in its first minute, and then writes this file
             stored = partial(self._ruins.stored_state, members_among(self._far)[0])
-            if await until(stored, lambda state: state == SYNC, STATE_S, _LOOK_S) != SYNC:
+            if await until(stored, lambda state: state == SYNC, STATE_S, _POLL_S) != SYNC:
                 raise NotApplicable(f"the second site did not hear of the state {SYNC} within {STATE_S:g} s")
         draw = Streams(self._spec.seed)("prelude")
         prelude = Prelude(self._cluster, self._link, self._states, keys=self._keys, draw=draw, hold_load=self._hold)
@@ -160,43 +162,43 @@ class Course:
     def _hold(self, is_held: bool) -> None:
         self.holds_load = is_held
 
-    # The second site returns.
+    # Disasters after which the lost servers return.
 
     async def _lose_second_site(self, moment: list[str], recovery: Recovery) -> Ended:
         assert self._sites is not None
         assert self._states is not None
-        blows, far, clock = self.blows, self._far, self._clock
+        injector, far, clock = self.injector, self._far, self._clock
         faults = self._link.faults + self._disaster.kills
-        self._record(Started(clock.now(), self._name, list(range(blows.next_id, blows.next_id + faults))))
+        self._record(Started(clock.now(), self._name, list(range(injector.next_id, injector.next_id + faults))))
         self._record(Struck(clock.now(), moment))
         usual_s = duration_ms(self._sites.settings, "wait-store-timeout", "1m") / 1000 + _AFTER_ASYNC_S
         try:
             await self._link.set("cut")
-            dead = await blows.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
+            dead = await injector.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
             await asyncio.sleep(self._spec.failure_time_s or usual_s + _HEARTBEATS * self._seconds(HEARTBEAT, "10s"))
-            await self._states.look(is_last=True)
+            await self._states.poll(is_last=True)
             began = clock.now()
             await self._link.set("up")
             if dead is not None:
-                await blows.stop(DISASTER, dead, far, partial(self._ruins.start, far))
+                await injector.stop(DISASTER, dead, far, partial(self._ruins.start, far))
         except NotApplicable as reason:
             return Ended(clock.now(), self._name, None, str(reason), str(reason))
         ended = await recovery.after(self._name, far, (began, clock.now()), is_last=True)
         is_back = await self._states.reaches(SYNC, STATE_S)
-        await self._states.look(is_last=True)
+        await self._states.poll(is_last=True)
         why_not = ended.why_unsettled or ("" if is_back else f"PD is in the state {self._states.state}")
         return Ended(clock.now(), self._name, ended.whole, ended.why_not_whole, why_not)
 
-    # The others do not.
+    # Disasters after which the lost servers never return.
 
     async def _lose_for_good(self, moment: list[str], gaps: dict[int, int], recovery: Recovery) -> Ended:
         clock = self._clock
         lost = list(self._cluster.hosts) if self._backups else self._near
-        self._record(Started(clock.now(), self._name, [self.blows.next_id]))
+        self._record(Started(clock.now(), self._name, [self.injector.next_id]))
         try:
-            fault = await self.blows.start(DISASTER, lost, partial(self._strike, lost, moment, gaps))
+            fault = await self.injector.start(DISASTER, lost, partial(self._take_down, lost, moment, gaps))
             self._record(await self._recover(lost))
-            await self.blows.stop(DISASTER, fault, lost, self._reopen)
+            await self.injector.stop(DISASTER, fault, lost, self._reopen)
             whole = lost if self._backups else ()
             ended = await recovery.after(self._name, whole, (clock.now(), clock.now()), is_last=True)
         except (Abandoned, NotApplicable) as reason:
@@ -209,8 +211,11 @@ class Course:
             await self._link.set("up")
         return ended
 
-    async def _strike(self, lost: Sequence[str], moment: list[str], gaps: dict[int, int]) -> Evidence:
-        """Kill the clients first, so that PD's last answer is later than each acknowledgement."""
+    async def _take_down(self, lost: Sequence[str], moment: list[str], gaps: dict[int, int]) -> Evidence:
+        """Take the ``lost`` servers down.
+
+        Kill the clients first, so that the last poll of PD's state is later than each acknowledgement.
+        """
         ruins, workers = self._ruins, self._run.workers
         assert workers is not None
         self.holds_load = True
@@ -219,10 +224,10 @@ class Course:
             ruins.give_up(lost)
         await workers.restart(self._cluster.pd_addresses)
         if self._states:
-            await self._states.look(is_last=True)
+            await self._states.poll(is_last=True)
         await self._stop_following()
         settings = self._cluster.setup.settings_of_stores()
-        allowed = max(positive_number(each, "raftstore.raft-log-gc-threshold", 50) for each in settings)
+        allowed = max(positive_number(of_store, "raftstore.raft-log-gc-threshold", 50) for of_store in settings)
         self._record(Struck(self._clock.now(), moment, gaps, allowed))
         found = [] if self._backups else [("network", await ruins.unplug(lost))]
         found += [("servers", await ruins.kill(lost))] if self._disaster.kills else []

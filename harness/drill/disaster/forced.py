@@ -74,7 +74,7 @@ class ForcedRecovery:
         await self._api.close()
 
     def outcome(self, now: int) -> Recovered:
-        """Return what the recovery has made of the data."""
+        """Return the entry that records the recovery point and the accounts without a guarantee."""
         return Recovered(now, self._point, self._origin, sorted(self._unvouched), self._first_ts, self._clock_ms)
 
     async def after_majority(self, process: Process, lost: Sequence[str], survivors: Sequence[str]) -> None:
@@ -87,7 +87,7 @@ class ForcedRecovery:
         await self._flash_back()
 
     async def after_first_site(self, process: Process, sites: Sites, last_state: str) -> None:
-        """Recover in the second site. ``last_state`` is the last one that PD has named."""
+        """Recover in the second site. ``last_state`` is the last state that PD has reported."""
         member, stores = members_among(sites.second)[0], stores_among(sites.second)
         with self._step(f"Read the last state that {member} knows", "cat DR_STATE  # in PD's data folder"):
             stored = await self._ruins.stored_state(member)
@@ -113,7 +113,7 @@ class ForcedRecovery:
         await self._flash_back()
 
     async def _choose_point(self, process: Process, survivors: Sequence[str]) -> None:
-        """Read the timestamp for the flashback. A restart resets it, and the recovery lets it pass the gap."""
+        """Read the timestamp for the flashback now: a restart resets it, and the recovery moves it past lost writes."""
         if self._run.features.spec.flashback == "pd":
             with self._step("Read PD's lowest resolved timestamp", "pd-ctl min-resolved-ts"):
                 self._point, self._origin = await retry(self._api.min_resolved_ts, PdError, _CALL_S, 0.5), "pd"
@@ -166,8 +166,12 @@ class ForcedRecovery:
 
     def _are_led(self, regions: Sequence[PdRegion]) -> bool:
         first, last = self._api.encode(self._keys[0]), self._api.encode(self._keys[-1])
-        led = [each for each in regions if each.leader and each.start <= last and (not each.end or first < each.end)]
-        is_gapless = all(one.end == other.start for one, other in itertools.pairwise(led))
+        led = [
+            region
+            for region in regions
+            if region.leader and region.start <= last and (not region.end or first < region.end)
+        ]
+        is_gapless = all(left.end == right.start for left, right in itertools.pairwise(led))
         return bool(led) and is_gapless and led[0].contains(first) and led[-1].contains(last)
 
     async def _flash_back(self) -> None:

@@ -23,11 +23,11 @@ Work = Callable[[], Awaitable[Evidence]]
 _CUTS: Final = {"up": (), "uneven": ("one store",), "lag": ("stores",), "cut": ("stores", "others")}  # in force
 
 
-class Blows:
-    """Lets the nemesis carry out a piece of work, so that the history has it as a fault with its evidence.
+class DisasterFaults:
+    """Runs a step of a disaster as an operation of the nemesis, so that the history records it with its evidence.
 
     Attributes:
-        next_id: that of the next fault.
+        next_id: the id of the next fault.
     """
 
     def __init__(self, orders: Orders) -> None:
@@ -70,13 +70,13 @@ class Link:
 
     Attributes:
         far: the far nodes.
-        faults: how many faults make the state ``cut``.
+        faults: the number of faults that the state ``cut`` consists of.
     """
 
     def __init__(
         self,
         faults: Faults,
-        blows: Blows,
+        injector: DisasterFaults,
         clock: Clock,
         record: Callable[[Entry], None],
         *,
@@ -85,7 +85,7 @@ class Link:
         stores: Sequence[str],
     ) -> None:
         self._faults = faults
-        self._blows = blows
+        self._injector = injector
         self._clock = clock
         self._record = record
         self.far = far
@@ -94,28 +94,28 @@ class Link:
         others = tuple(link for link in links if link not in of_stores)
         of_one = tuple(link for link in of_stores if next(node for node in near if node in stores) in link)
         cuts = {"one store": of_one, "stores": of_stores, "others": others}
-        self._cuts = {name: Cut(each) for name, each in cuts.items() if each}
+        self._cuts = {name: Cut(pairs) for name, pairs in cuts.items() if pairs}
         self._in_force: dict[str, int] = {}  # the id of the fault of each cut
         self.faults = len(self._cuts.keys() & _CUTS["cut"])
 
     async def set(self, state: LinkState) -> None:
-        """Bring the link into a state, without a moment in which it works. Raises NotApplicable if that fails."""
+        """Change the state of the link. New cuts begin before old ones heal. Raises NotApplicable if that fails."""
         since = self._clock.now()
         wanted = [name for name in _CUTS[state] if name in self._cuts]
-        for name in [each for each in wanted if each not in self._in_force]:
+        for name in [cut_name for cut_name in wanted if cut_name not in self._in_force]:
             cut = partial(self._faults.partition, self._cuts[name])
-            self._in_force[name] = await self._blows.start(SITE_LINK, self._far_ends(name), cut, what=name)
-            self._record(Apart(self._clock.now(), since, self._parted_by(self._in_force)))
+            self._in_force[name] = await self._injector.start(SITE_LINK, self._far_ends(name), cut, what=name)
+            self._record(Apart(self._clock.now(), since, self._state_with(self._in_force)))
         if needless := [name for name in self._in_force if name not in wanted]:
             now = self._clock.now()
-            self._record(Apart(now, now, self._parted_by(wanted)))  # from now on, nothing proves more
+            self._record(Apart(now, now, self._state_with(wanted)))  # only the wanted cuts are certain from now on
         for name in reversed(needless):
             heal = partial(self._faults.heal, self._cuts[name])
-            await self._blows.stop(SITE_LINK, self._in_force.pop(name), self._far_ends(name), heal)
+            await self._injector.stop(SITE_LINK, self._in_force.pop(name), self._far_ends(name), heal)
 
     def _far_ends(self, cut: str) -> list[str]:
         return [node for node in self.far if any(node in link for link in self._cuts[cut].links)]
 
     @staticmethod
-    def _parted_by(cuts: Collection[str]) -> Literal["up", "lag", "cut"]:
+    def _state_with(cuts: Collection[str]) -> Literal["up", "lag", "cut"]:
         return "cut" if "others" in cuts else "lag" if "stores" in cuts else "up"

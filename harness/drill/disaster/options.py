@@ -25,14 +25,14 @@ _SHORT: Final = {
     FLUSH: f"{FLUSH_MS}ms",
 }
 _AHEAD: Final = ("ahead:10s",)  # the usual prelude of a first site's loss
-# They restart, move or watch servers that a disaster destroys.
+# These options restart, move or watch servers that a disaster destroys.
 _RULED_OUT: Final = ("backups", "change-feed", "probes", "record-messages", "keyspace", "driver", "client-source")
-_ACCOUNTS_OF_REGION: Final = 4  # two for the time before, and two for the time after
+_ACCOUNTS_OF_REGION: Final = 4  # two for the payments before the disaster, and two for those after it
 
 
 def given_options(spec: RunOptions) -> list[str]:
     """Return the options of disasters that a run has."""
-    return [f"--{name}" for name, each in OF_DISASTERS.items() if getattr(spec, each.field) != each.off]
+    return [f"--{name}" for name, option in OF_DISASTERS.items() if getattr(spec, option.field) != option.off]
 
 
 def server_needs(options: RunOptions) -> ServerNeeds:
@@ -61,9 +61,9 @@ def notes(spec: RunOptions) -> list[str]:
     settings = sites.settings
     nodes = f"{listed(sites.first)} in {settings['primary']}; {listed(sites.second)} in {settings['dr']}"
     rules = [
-        f"  {count(rule['count'], rule['role'])} where {each['key']} is {each['values'][0]}"
+        f"  {count(rule['count'], rule['role'])} where {constraint['key']} is {constraint['values'][0]}"
         for rule in rules_of(sites)
-        for each in rule["label_constraints"]
+        for constraint in rule["label_constraints"]
     ]
     return [escaped(f"DR Auto-Sync: {nodes}"), "\n".join(["placement rules for each region:", *map(escaped, rules)])]
 
@@ -76,12 +76,12 @@ def refuse(spec: RunSpec, workload: Payments) -> None:
         if given := given_options(spec):
             raise UsageError(f"{given[0]} is for a disaster: add one to --only, such as {next(iter(DISASTERS))}")
         return
-    name = next(each for each in names if each in DISASTERS)
+    name = next(failure for failure in names if failure in DISASTERS)
     if len(names) > 1 or spec.releases[1:]:
         raise UsageError(f"{name} needs a run of its own, without an upgrade: use `quorumquake drill --only`")
     if spec.docker is None:
         raise UsageError(f"{name} destroys its cluster, so it needs --cluster docker, which creates one for each run")
-    if others := [f"--{each}" for each in _RULED_OUT if getattr(spec, RUN[each].field)]:
+    if others := [f"--{option}" for option in _RULED_OUT if getattr(spec, RUN[option].field)]:
         raise UsageError(f"{name} does not go together with {listed(others)}")
     if spec.client != "client-go" or spec.docker.api_v2:
         raise UsageError(f"{name} needs --client client-go, and API version 1")

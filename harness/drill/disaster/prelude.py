@@ -17,10 +17,10 @@ from quorumquake.harness.drill.disaster.link import Link, LinkState
 from quorumquake.harness.drill.disaster.states import StateWatch
 from quorumquake.harness.records.drill.disasters import LINKS, PreludeStep
 
-STATE_S: Final = 180.0  # for a state, unless the step has a time; PD's own timers need up to two minutes
+STATE_S: Final = 180.0  # the default wait for a state; PD's own timers need up to two minutes
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks
 _AHEAD_S: Final = 45  # longer than a new PD needs to start, and less than TiKV's max-ts-drift-allowance
-_ORDERS: Final = 4  # of one step
+_ORDERS: Final = 4  # the requests to PD in one step
 _LINK_WORDS: Final = {
     "up": "The link was up",
     "uneven": "One store had no link",
@@ -86,7 +86,7 @@ class Prelude:
         return f"PD accepted {count(accepted, *noun)}"
 
     async def _set_clock_ahead(self) -> str:
-        """Nothing undoes this, because the disaster destroys that member."""
+        """Set the clock of PD's leader ahead. Nothing undoes this, because the disaster destroys that member."""
         ability, leader = self._cluster.capabilities().get("skew"), await self._api.leader()
         if (
             ability

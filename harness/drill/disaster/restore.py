@@ -22,17 +22,17 @@ from quorumquake.workloads.parts.registry import prefix_of
 _PITR: Final = "https://docs.pingcap.com/tidb/stable/br-pitr-guide"
 _CALL_S: Final = 30.0
 _RESTORE_S: Final = 600.0
-_LOOK_S: Final = 1.0
-_FLUSHES: Final = 3  # the longest wait for the checkpoint
+_POLL_S: Final = 1.0
+_FLUSHES: Final = 3  # the longest wait for the checkpoint, in flush intervals
 _LATE: Final = 0.8  # of the flush interval; a disaster just after a flush would lose almost nothing
-_TAG: Final = 8  # bytes of each key that a restore replaces; here by themselves
+_TAG: Final = 8  # a restore replaces so many leading bytes of each key; this one keeps them the same
 
 
 class Backups:
     """A full backup and a log backup of the accounts.
 
     Attributes:
-        checkpoint: the last one that was announced to PD.
+        checkpoint: the last checkpoint of the log backup that was announced to PD.
     """
 
     def __init__(self, run: Run) -> None:
@@ -53,17 +53,17 @@ class Backups:
         """Advance the checkpoint as TiDB does, until this is cancelled."""
         while True:
             with contextlib.suppress(EnvironmentFailure):
-                ts = min((each.ts for each in (await call(process, "advance", _CALL_S)).spans), default=0)
+                ts = min((span.ts for span in (await call(process, "advance", _CALL_S)).spans), default=0)
                 if ts > max(self.checkpoint, self._backup_ts):
                     await call(process, "announce", _CALL_S, ts=ts)
                     self.checkpoint = ts
                 await call(process, "resolve", _CALL_S)
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
 
     async def await_late_moment(self, flush_s: float) -> str:
         """Wait until shortly before a flush, and describe that moment. Raises NotApplicable."""
         before = self.checkpoint
-        if not await until_true(lambda: self.checkpoint > before, _FLUSHES * flush_s + _CALL_S, _LOOK_S / 4):
+        if not await until_true(lambda: self.checkpoint > before, _FLUSHES * flush_s + _CALL_S, _POLL_S / 4):
             raise NotApplicable("the checkpoint of the log backup does not advance")
         await asyncio.sleep(_LATE * flush_s)
         return f"The checkpoint advanced, and {_LATE * flush_s:g} s passed; the stores flush every {flush_s:g} s."

@@ -21,14 +21,14 @@ from quorumquake.harness.records.drill.disasters import DISASTERS, LINKS, ORDERS
 from quorumquake.harness.run.plan import Plan, spec_of
 from quorumquake.workloads.payments import Payments
 
-_WEIGHTS: Final = {"first-site-lost": 4, "majority-lost": 2}  # they have most moments; the others have 1
-_PAYMENTS: Final = (3, 5, 20, 40)  # with fewer, a round that rests does too little for a verdict
+_WEIGHTS: Final = {"first-site-lost": 4, "majority-lost": 2}  # their timing matters most; the others weigh 1
+_PAYMENTS: Final = (3, 5, 20, 40)  # with fewer, a round that pauses its payments has too few for a verdict
 _TICKS_MS: Final = (200, 500, 1000)
 _COMMITS: Final = ("two-phase", "mixed")
 _STORES: Final = (3, 4, 5)  # with more than three, some regions lose all their replicas
 _MOST_STEPS: Final = 6
 _SHORT_S: Final = (0, 1, 3, 8)
-_STATE_S: Final = 30  # with short timers, a state that has not come by then needs another link
+_STATE_S: Final = 30  # with short timers, PD reaches a state by then, unless the link prevents it
 _BASELINE_S: Final = 10
 # For a state of PD, the states of the link that lead out of it, and the states that follow.
 _WAYS_OUT: Final = {
@@ -61,7 +61,7 @@ class Disasters(DeepRun):
         return self.shortest_s
 
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
-        """Offer the disasters that can be planned here. If the user has asked for them, one must be possible."""
+        """Offer the disasters that can be planned here. With ``explore payments``, at least one must be possible."""
         del plan, nemeses
         is_asked_for = sample.recipe.workload == Payments.name
         if not is_asked_for and not leaves_load_open(sample.given):

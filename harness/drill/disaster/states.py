@@ -18,29 +18,29 @@ _PAUSE_S: Final = 0.2
 
 
 class StateWatch:
-    """Asks the members of PD in the first site.
+    """Polls the members of PD in the first site for their state.
 
     Attributes:
-        state: the last one that PD has named; empty before its first answer.
+        state: the last state that PD has reported; empty before its first answer.
     """
 
     def __init__(self, api: RecoveryApi, clock: Clock, record: Callable[[Entry], None]) -> None:
         self._api = api
         self._clock = clock
         self._record = record
-        self._one_look = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._number = self._answered = 0
         self.state = ""
 
     async def follow(self) -> NoReturn:
-        """Look until this is cancelled."""
+        """Poll until the task is cancelled."""
         while True:
-            await self.look()
+            await self.poll()
             await asyncio.sleep(_PAUSE_S)
 
-    async def look(self, *, is_last: bool = False) -> None:
-        """Ask once. The last answer is recorded in any case, because it shows how long the state has held."""
-        async with self._one_look:
+    async def poll(self, *, is_last: bool = False) -> None:
+        """Ask PD once, and record a change. With ``is_last``, record any answer, to show how long the state held."""
+        async with self._lock:
             began = self._clock.now()
             with contextlib.suppress(PdError):
                 state, number = await self._api.sync_state()

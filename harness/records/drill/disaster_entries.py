@@ -8,11 +8,11 @@ import msgspec
 
 
 class State(msgspec.Struct, frozen=True, tag="state"):
-    """PD's answer at ``time`` had this state of DR Auto-Sync. The drill records each change, and its last look.
+    """PD's answer at ``time`` had this state of DR Auto-Sync. The drill records each change, and its last poll.
 
     Attributes:
-        since: the start of the previous look that PD answered.
-        number: PD gives each new state a new one.
+        since: the start of the previous poll that PD answered.
+        number: PD's id of the state, which changes with each new state.
     """
 
     time: int
@@ -36,10 +36,10 @@ class Apart(msgspec.Struct, frozen=True, tag="apart"):
 
 
 class Struck(msgspec.Struct, frozen=True, tag="struck"):
-    """The servers were lost for good at this time. No client that began before was alive afterwards.
+    """The disaster began at this time. If it is final, all clients were killed before.
 
     Attributes:
-        moment: sentences on what came before.
+        moment: sentences that describe the prelude.
         gaps: by region, how many committed entries the second site lacked just before; missing if that is unknown.
         allowed_gap: TiKV's ``raft-log-gc-threshold``.
     """
@@ -70,11 +70,11 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
 
 
 class Recovered(msgspec.Struct, frozen=True, tag="recovered"):
-    """What the recovery has made of the data.
+    """The end of a forced recovery or a restore, and which data it kept.
 
     Attributes:
         point: the timestamp to which it went back; 0 if it kept all that the survivors had.
-        origin: what gave that timestamp.
+        origin: the source of that timestamp.
         unvouched: the accounts in regions that PD created empty, or for which no survivor had a safe timestamp.
         first_ts: the first timestamp of a PD that was rebuilt; 0 if PD survived.
         clock_ms: the wall clock of that PD at this timestamp.

@@ -10,21 +10,21 @@ from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.time import SECOND
 
 DISASTER: Final = "disaster"  # a kind of fault
-SITE_LINK: Final = "site-link"  # another one: the link to the servers that the disaster will spare
+SITE_LINK: Final = "site-link"  # a kind of fault that cuts the link to the servers that the disaster will spare
 ALL_DISASTERS: Final = "disasters"  # stands for all of them in ``--only``
 
 # PD's states of DR Auto-Sync.
 SYNC: Final = "sync"
 STATES: Final = (SYNC, "async_wait", "async", "sync_recover")
 STRICT_STATES: Final = STATES[:2]  # a write needs both sites
-SMALL_GAP: Final = "small-gap"  # the kind of a loss that came with the gap which TiKV allows for sync
+SMALL_GAP: Final = "small-gap"  # the kind of a loss within the log gap that TiKV allows in the state sync
 
 
 class Disaster(NamedTuple):
     """A failure that needs a cluster of its own.
 
     Attributes:
-        title: its words in the table.
+        title: the heading of its row in the table.
         hits: the servers that fail.
         kills: whether they die. Otherwise they run on, and nothing reaches them.
     """

@@ -20,8 +20,8 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
         failures: their names, in the order of the rows.
         payments: how many are due each second.
         settings: the timers of the servers and of the client that can govern a wait, each with its value as text.
-            A store's have their keys, such as ``raftstore.raft-base-tick-interval``; the others begin with ``pd.`` or
-            ``client.``. One that the servers do not reveal is missing.
+            A store's timers have TiKV's keys, such as ``raftstore.raft-base-tick-interval``; the others begin with
+            ``pd.`` or ``client.``. A timer that the servers do not report is missing.
     """
 
     time: int
@@ -43,10 +43,10 @@ class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
 
 
 class Regions(msgspec.Struct, frozen=True, tag="regions"):
-    """Where the accounts lie from this time on. The drill looks several times a second, and records each change.
+    """Where the accounts lie from this time on. The drill polls PD several times a second, and records each change.
 
     Attributes:
-        since: the previous look; the change happened between it and ``time``.
+        since: the previous poll; the change happened between it and ``time``.
         of_accounts: the region of each account, by the account's number.
         leaders: the store that leads each of these regions, as PD says.
         total: the number of all regions in the cluster.
@@ -82,10 +82,10 @@ class Strain(msgspec.Struct, frozen=True, tag="strain"):
 
 
 class Started(msgspec.Struct, frozen=True, tag="started"):
-    """A failure begins. ``fault_ids`` are those of its nemesis operations, which say when and whether it took effect.
+    """A failure begins. ``fault_ids`` identify its nemesis operations, which say when and whether it took effect.
 
     Attributes:
-        slow_score: what the target store still had from earlier, if PD could therefore evict it too early; else 0.
+        slow_score: the target store's slow score at the start, if it is so high that PD may evict too early; else 0.
     """
 
     time: int
@@ -98,10 +98,10 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
     """The wait after a failure is over.
 
     Attributes:
-        whole: two looks, between which the last replica caught up; None if that was not seen.
+        whole: the times of two polls, between which the last replica caught up; None if that was not seen.
         why_not_whole: why ``whole`` is None, as a phrase.
         why_unsettled: why the baseline is not back, as a phrase; empty if it is.
-        readmitted: the slow stores whose eviction the drill has ended. PD would have kept it up for much longer.
+        readmitted: the slow stores whose eviction the drill has ended. PD would have kept them evicted much longer.
     """
 
     time: int
@@ -116,7 +116,7 @@ class Skipped(msgspec.Struct, frozen=True, tag="skipped"):
     """A failure did not run.
 
     Attributes:
-        is_spoilt: the cluster could have had it, but had not recovered from an earlier one.
+        is_spoilt: the failure was possible, but the cluster was unhealthy, as after an earlier failure.
         is_named: the user has asked for it by name.
     """
 

@@ -10,7 +10,7 @@ from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.results import Results
 
 DRILL_CHECKER: Final = "drill"
-HARNESS_LIMIT: Final = "The harness was a limit"  # begins a remark on payments that it began late
+HARNESS_LIMIT: Final = "The harness was a limit"  # begins each remark that blames the harness
 # The failures in the order of the rows, with the words of the table.
 FAILURES: Final = {
     "store-dies": "A store dies",
@@ -27,7 +27,7 @@ FAILURES: Final = {
     "rolling-restart": "All servers restart in turn",
     "zone-lost": "A zone is lost",
     "upgrade": "All servers are upgraded",
-} | {name: each.title for name, each in DISASTERS.items()}
+} | {name: disaster.title for name, disaster in DISASTERS.items()}
 
 
 class Seconds(msgspec.Struct, frozen=True):
@@ -118,13 +118,13 @@ class Aftermath(msgspec.Struct, frozen=True):
     Attributes:
         promise: what TiKV promised at its moment, as a sentence.
         source: the address at which TiKV says so.
-        moment: sentences on what came before it.
+        moment: sentences that describe the prelude.
         lost_seconds: how long before the disaster the oldest lost transfer was acknowledged.
         torn: transfers of which the audit found only the debit or only the credit.
         surplus: by how much the total of the remaining accounts is too high.
         start_ns: the moment of the disaster, on the clock of the run.
-        states: PD's states of DR Auto-Sync, each with its start in seconds since the disaster; then the last look.
-        folder: that of its run, relative to the folder of the drill; empty in the results of the run itself.
+        states: PD's states of DR Auto-Sync, each with its start in seconds since the disaster; then the last poll.
+        folder: the folder of its run, relative to the folder of the drill; empty in the results of the run itself.
     """
 
     promise: str
@@ -178,8 +178,8 @@ class Table(msgspec.Struct, frozen=True):
     """All rows of a drill.
 
     Attributes:
-        payments: how many were due each second.
-        regions: how many had accounts, of ``all_regions``.
+        payments: how many payments were due each second.
+        regions: how many of ``all_regions`` had accounts.
         lost: all lost transfers, also those outside any measured row; None if the audit is incomplete.
     """
 

@@ -65,10 +65,10 @@ class Part(msgspec.Struct, frozen=True, omit_defaults=True):
     """The answer of one store to one task of a query.
 
     Attributes:
-        store: its address.
+        store: the address of the store.
         served_as: ``leader``, ``follower`` or ``stale``.
-        region: that of the task.
-        span: the answer is about the query's keys from the first to before the second; hexadecimal, without the prefix.
+        region: the region of the task.
+        span: the key range that the answer covers, with an exclusive end; hexadecimal, without the table's prefix.
         rows: by the kind of query ``[account, balance, version]``, ``[account]``, ``[balance, account]`` or
             ``[count, sum]``.
         entries: ``[balance, account]`` for each row that a lookup has not fetched.
@@ -91,10 +91,10 @@ class Part(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def kind_words(kind: object) -> str:
-    """Return the words for the kind of a query, which a file may have in any form."""
-    return next((words for each, words in KIND_WORDS.items() if each == kind), "query")
+    """Return the words for the kind of a query. ``kind`` comes from a file, so it may have any type."""
+    return next((words for known, words in KIND_WORDS.items() if known == kind), "query")
 
 
 def is_select(op: Op) -> bool:
-    """Return whether an entry of a history is of a select."""
+    """Return whether an entry of a history belongs to a select."""
     return op.f == READ and isinstance(op.value, dict) and SELECT in op.value

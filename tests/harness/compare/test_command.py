@@ -97,14 +97,14 @@ def test_a_slower_release_is_worse_and_a_faster_one_is_not(compare, sets, tmp_pa
         assert f">{fact}<" in html
     code, text, _ = compare(sets / "slow", sets / "old", "--format", "json")
     assert code == ExitCode.VALID
-    states = {each["measure"]: each["state"] for each in json.loads(text)["differences"]}
+    states = {difference["measure"]: difference["state"] for difference in json.loads(text)["differences"]}
     assert states["p50"] == "better"
 
 
 def test_a_longer_outage_of_writes_is_worse(compare, sets, tmp_path):
     for file in shutil.copytree(sets / "same", tmp_path / "down", symlinks=True).glob("bank/2*/results.json"):
         results = json.loads(file.read_text())
-        [stats] = (each for each in results["verdicts"] if each["checker"] == "stats")
+        [stats] = (verdict for verdict in results["verdicts"] if verdict["checker"] == "stats")
         stats["details"]["write_outage"] = {"begin_ns": 0, "end_ns": 17 * SECOND, "key": None}
         file.write_text(json.dumps(results))
     code, text, _ = compare(sets / "old", tmp_path / "down")
@@ -297,13 +297,13 @@ def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
             for release, delay_s in enumerate(delays_s)
             for seed in range(release * RUNS, (release + 1) * RUNS)
         ]
-        for each in made:
-            each.result()
+        for future in made:
+            future.result()
 
     def outcome(old, new):
         code, text, _ = compare(tmp_path / str(old), tmp_path / str(new), "--format", "json")
         comparison = json.loads(text)
-        states = {each["state"] for each in comparison["differences"] + comparison["anomalies"]}
+        states = {difference["state"] for difference in comparison["differences"] + comparison["anomalies"]}
         return code, bool(states & {"worse", "better"})
 
     equal = range(1, len(delays_s))

@@ -72,7 +72,7 @@ def test_the_comparison_and_its_guide_name_the_same_number_of_seeds():
 
 
 def states(comparison):
-    return {each.measure: each.state for each in comparison.differences}
+    return {difference.measure: difference.state for difference in comparison.differences}
 
 
 @pytest.mark.long
@@ -81,7 +81,7 @@ def test_runs_with_the_same_seed_count_once(seeds):
     """They have the same faults. Counted on their own, they would show differences where there are none."""
     random = np.random.default_rng(1)
     found = [set(states(compare_sides(side(random, seeds), side(random, seeds))).values()) for _ in range(300)]
-    assert sum(each != {"no difference"} for each in found) <= 8  # 3 are expected
+    assert sum(states != {"no difference"} for states in found) <= 8  # 3 are expected
 
 
 def test_a_large_difference_is_found_in_both_directions():
@@ -96,11 +96,11 @@ def test_a_large_difference_is_found_in_both_directions():
 def test_an_anomaly_that_a_has_too_must_become_more_frequent(before, after, state):
     random = np.random.default_rng(1)
     sides = [side(random, 12, tests=("bank",)) for _ in range(2)]
-    for each, broken in zip(sides, (before, after), strict=True):
-        for run in each.runs[:broken]:
+    for release, broken in zip(sides, (before, after), strict=True):
+        for run in release.runs[:broken]:
             run.verdict, run.anomalies = "anomaly", ["lost-update"]
     comparison = compare_sides(*sides)
-    assert [(each.a, each.b, each.state) for each in comparison.anomalies] == [(before, after, state)]
+    assert [(anomaly.a, anomaly.b, anomaly.state) for anomaly in comparison.anomalies] == [(before, after, state)]
     assert comparison.code == (ExitCode.ANOMALY if state == "worse" else ExitCode.VALID)
     assert bool(comparison.notes) == bool(before)
 
@@ -121,8 +121,8 @@ def test_a_test_without_a_verdict_leaves_the_comparison_undecided(verdict, test)
 def test_each_number_must_be_judged_unless_its_fault_was_only_drawn(in_a, in_b, words):
     random = np.random.default_rng(1)
     sides = [side(random, 9, tests=("bank",)) for _ in range(2)]
-    for each, seeds in zip(sides, (in_a, in_b), strict=True):
-        for run in each.runs[:seeds]:
+    for release, seeds in zip(sides, (in_a, in_b), strict=True):
+        for run in release.runs[:seeds]:
             run.measures["recovery after kill"] = 1.0
     comparison = compare_sides(*sides)
     [reason] = comparison.undecided

@@ -25,7 +25,7 @@ SHORT = ("--only", "store-dies", "--failure-time", "10s", "--payments", "10")
 def cases(file):
     """Return the tags of the problems of each test in a JUnit file."""
     suite = ET.parse(file).findall("testcase")
-    return {case.get("name"): [each.tag for each in case if each.get("message")] for case in suite}
+    return {case.get("name"): [child.tag for child in case if child.get("message")] for case in suite}
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_a_gate_has_a_drill_for_each_version_and_one_for_the_upgrade(tmp_path):
     """)
     with without_engine(print):
         drills = _drills(read_gate(tmp_path / "gate.toml"), 4, {})
-    assert [(each.first.out, each.first.drill, [limit.failure for limit in each.limits]) for each in drills] == [
+    assert [(drill.first.out, drill.first.drill, [limit.failure for limit in drill.limits]) for drill in drills] == [
         ("runs/v8.5.3", ("all",), ["", "pd-dies"]),
         ("runs/v8.5.4", ("all",), ["", "pd-dies"]),
         ("runs/v8.5.3-to-v8.5.4", ("upgrade",), ["", "upgrade"]),
@@ -105,8 +105,8 @@ def test_a_drill_is_repeated_limited_reported_and_compared(tmp_path):
     done = quorumquake("drill", *SHORT, *words, "--format", "json", "--junit", "junit.xml", cwd=tmp_path)
     assert done.returncode == ExitCode.ANOMALY, done.stderr
     result = json.loads(done.stdout)
-    assert [(each["seed"], each["verdict"]) for each in result["repeats"]] == [(5, "valid"), (6, "valid")]
-    assert [each["verdict"] for each in result["limits"]] == ["holds", "broken"]
+    assert [(repeat["seed"], repeat["verdict"]) for repeat in result["repeats"]] == [(5, "valid"), (6, "valid")]
+    assert [limit["verdict"] for limit in result["limits"]] == ["holds", "broken"]
     assert json.loads((tmp_path / "runs/drill/latest/drill.json").read_text()) == result
     assert cases(tmp_path / "junit.xml")["drill: store-dies"] == ["failure"]
 
@@ -114,7 +114,7 @@ def test_a_drill_is_repeated_limited_reported_and_compared(tmp_path):
     (moved / "report.html").unlink()
     assert quorumquake("report", moved).stdout.strip() == str(moved / "report.html")
     assert "down &lt; 1ms" in (moved / "report.html").read_text()
-    first, second = (moved / each["folder"] for each in result["repeats"])
+    first, second = (moved / repeat["folder"] for repeat in result["repeats"])
     assert quorumquake("report", first).returncode == ExitCode.VALID
     assert (first / "drill.html").is_file()
 

@@ -62,14 +62,14 @@ def test_the_rank_test_agrees_with_scipy():
     for _ in range(60):
         a, b = ([draw.uniform(0, 10) + shift for _ in range(draw.randint(3, 9))] for shift in (0, 5))
         is_higher = mannwhitneyu(b, a, alternative="greater", method="exact").pvalue <= 0.025
-        tested = judge_shift(*([Figure(each, each) for each in side] for side in (a, b)), 0, 1)
+        tested = judge_shift(*([Figure(value, value) for value in side] for side in (a, b)), 0, 1)
         assert (tested.judgement == "worse") == is_higher
         seen.add(is_higher)
     assert len(seen) == 2
 
 
 def times(*seconds, width=0.2):
-    return [Figure(each, None if width is None else each + width) for each in seconds]
+    return [Figure(least, None if width is None else least + width) for least in seconds]
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def compared(a, b):
 
 
 def judgements(comparison):
-    return {name: each.judgement for name, each in comparison.rows[0].columns.items()}
+    return {name: figure.judgement for name, figure in comparison.rows[0].columns.items()}
 
 
 def test_a_worse_figure_fails_and_the_changed_setting_is_named():
@@ -112,8 +112,8 @@ def test_a_worse_figure_fails_and_the_changed_setting_is_named():
     comparison = compared(old, new)
     assert comparison.code == ExitCode.ANOMALY
     assert Counter(judgements(comparison).values()) == {"worse": 1, "equal": 6}
-    assert [each.judgement for each in comparison.rows] == ["worse", "unknown"]
-    assert [(each.name, each.b) for each in comparison.settings] == [("--latency", "3")]
+    assert [compared.judgement for compared in comparison.rows] == ["worse", "unknown"]
+    assert [(setting.name, setting.b) for setting in comparison.settings] == [("--latency", "3")]
     assert (compared(new, old).code, compared(new, old).rows[0].judgement) == (ExitCode.VALID, "better")
     assert compared(old, old).rows[0].judgement == "equal"
 
@@ -170,7 +170,7 @@ def test_a_row_that_only_one_side_has_measured_is_named_and_no_pass(other):
 
 @pytest.mark.parametrize("changes", [{"whole_again": None}, {"state": "until-repair"}])
 def test_what_only_b_lacks_is_no_pass_and_what_both_lack_is_named(changes):
-    sound, lacking = (drill(*[repeat(each, SKIPPED)] * 8) for each in (row(), row(**changes)))
+    sound, lacking = (drill(*[repeat(changed_row, SKIPPED)] * 8) for changed_row in (row(), row(**changes)))
     assert compared(sound, lacking).code == ExitCode.UNKNOWN
     alike = compared(lacking, lacking)
     assert alike.code == ExitCode.VALID

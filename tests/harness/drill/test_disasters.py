@@ -49,7 +49,7 @@ def settings_of(spec, node, role):
 
 def roles(spec):
     return [
-        (each["label_constraints"][0]["values"], each["role"], each["count"]) for each in rules_of(spec.docker.sites)
+        (rule["label_constraints"][0]["values"], rule["role"], rule["count"]) for rule in rules_of(spec.docker.sites)
     ]
 
 
@@ -138,7 +138,7 @@ def test_a_mistake_is_refused_before_any_folder_is_made(tmp_path, monkeypatch, w
 def test_each_disaster_gets_a_run_with_only_its_own_options():
     only = ("pd-dies", "majority-lost", "store-dies", "second-site-lost")
     planned = PlannedDrill({"only": only, "two-sites": True, "flashback": "pd", "repeat": 2, **IN_DOCKER}, ())
-    found = [(each.drill, each.two_sites, each.flashback) for each in planned.parts]
+    found = [(part.drill, part.two_sites, part.flashback) for part in planned.parts]
     assert found == [
         (("pd-dies", "store-dies"), False, None),
         (("second-site-lost",), True, None),
@@ -155,7 +155,7 @@ def test_the_runs_of_a_seed_make_one_table_with_the_worst_verdict():
     assert (whole.code, whole.anomalies, len(whole.runs)) == (ExitCode.ANOMALY, ["wrong-recovery-point"], 3)
     assert whole.table.lost == Transfers(5)
     cut_short = joined([sound, broken], planned)
-    assert [each.state for each in cut_short.table.rows] == ["measured", "measured", "unknown"]
+    assert [row.state for row in cut_short.table.rows] == ["measured", "measured", "unknown"]
     assert cut_short.table.lost is None
 
 
@@ -163,10 +163,10 @@ def test_the_runs_of_a_seed_make_one_table_with_the_worst_verdict():
 def test_drawn_rounds_can_be_planned_and_include_a_sync_over_lagging_replicas(tmp_path):
     tally = RoundsTally(1, None, {}, themes={"disasters": tuple(DISASTERS)})
     recipes = [draw_of("disasters", tally, drawn) for drawn in range(200)]
-    assert {each.theme for each in recipes} == DISASTERS.keys()
-    of_first_site = [each.options["prelude"] for each in recipes if each.theme.startswith("first-site")]
-    assert sum("lag:sync:" in each for each in of_first_site) >= 5
-    for recipe in [each for each in recipes if each.theme != "cluster-lost"][:25]:  # that one needs root
+    assert {recipe.theme for recipe in recipes} == DISASTERS.keys()
+    of_first_site = [recipe.options["prelude"] for recipe in recipes if recipe.theme.startswith("first-site")]
+    assert sum("lag:sync:" in prelude for prelude in of_first_site) >= 5
+    for recipe in [recipe for recipe in recipes if recipe.theme != "cluster-lost"][:25]:  # that one needs root
         plan = plan_round(RoundOrder(1, recipe, 120, {"client": "client-go"}), str(tmp_path))
-        assert [each.name for each in plan.schedule.drill.rows] == [recipe.theme]
+        assert [row.name for row in plan.schedule.drill.rows] == [recipe.theme]
         assert "raft-log-gc-threshold" not in settings_of(plan.spec, "kv1", "tikv")["raftstore"]

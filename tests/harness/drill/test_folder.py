@@ -64,9 +64,9 @@ def test_a_killed_drill_keeps_its_finished_repeats_and_is_unknown(tmp_path, has_
         (folder / "drill.json").unlink()
     for _ in range(2):  # also after ``report``
         result = read_drill(folder)
-        assert (result.code, [each.seed for each in result.repeats]) == (ExitCode.UNKNOWN, [1, 2])
+        assert (result.code, [repeat.seed for repeat in result.repeats]) == (ExitCode.UNKNOWN, [1, 2])
         assert (result.rows[0].state, result.rows[0].measured) == ("measured", 2)
-        assert [each.verdict for each in result.limits] == ["holds"] * has_result
+        assert [limit.verdict for limit in result.limits] == ["holds"] * has_result
         write_drill_report(folder)
 
 

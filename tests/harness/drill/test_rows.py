@@ -37,7 +37,7 @@ class Drilled(NamedTuple):
     faults: list
 
     def of(self, kind):
-        return [each for each in self.entries if isinstance(each, kind)]
+        return [entry for entry in self.entries if isinstance(entry, kind)]
 
 
 def plan_of(names, seconds=2, regions=3, **options):
@@ -71,9 +71,9 @@ def check_rows(run):
         assert previous <= started.time <= fault.start_ns < fault.removal_ns
         assert fault.start_ns < ended.whole[0] <= ended.whole[1] < ended.time
         assert not ended.why_unsettled
-        led = Counter([each for each in run.of(Regions) if each.time <= started.time][-1].leaders.values())
+        led = Counter([snapshot for snapshot in run.of(Regions) if snapshot.time <= started.time][-1].leaders.values())
         if started.failure.startswith("pd"):
-            [elected] = [each for each in run.of(Event) if started.time < each.time < ended.time]
+            [elected] = [event for event in run.of(Event) if started.time < event.time < ended.time]
             assert elected.node not in fault.targets
         elif started.failure != "zone-lost":
             assert led[fault.targets[0]] == max(led.values())
@@ -82,10 +82,10 @@ def check_rows(run):
 
 def test_the_failures_come_in_the_order_of_the_table_and_hit_the_leaders():
     run = drilled(plan_of("pd-dies,disk-hangs,store-dies", seconds=10, regions=5, nodes=4))
-    assert [each.failure for each in run.of(Started)] == ["store-dies", "pd-dies"]
-    assert [(each.failure, each.is_spoilt) for each in run.of(Skipped)] == [("disk-hangs", False)]
+    assert [entry.failure for entry in run.of(Started)] == ["store-dies", "pd-dies"]
+    assert [(entry.failure, entry.is_spoilt) for entry in run.of(Skipped)] == [("disk-hangs", False)]
     assert all(10 * SECOND <= fault.removal_ns - fault.start_ns < 11 * SECOND for fault in run.faults)
-    assert max(each.time - each.since for each in run.of(Regions)) < SECOND
+    assert max(snapshot.time - snapshot.since for snapshot in run.of(Regions)) < SECOND
     check_rows(run)
 
 
@@ -95,8 +95,8 @@ def test_all_rows_that_the_simulation_allows_run_and_a_seed_repeats_them():
     assert first == second
     kinds = ["kill", "pause", "partition", "delay", "disk-latency", "kill", "partition", "zone-loss"]
     assert [fault.kind for fault in first.faults] == kinds
-    assert not any(each.is_spoilt for each in first.of(Skipped))
-    assert all(each.whole and not each.why_unsettled for each in first.of(Ended))
+    assert not any(entry.is_spoilt for entry in first.of(Skipped))
+    assert all(entry.whole and not entry.why_unsettled for entry in first.of(Ended))
 
 
 class Evicts(SimLookout):
@@ -122,7 +122,7 @@ def test_an_evicted_store_is_readmitted_once_it_is_whole_and_no_longer_slow(scri
     script(Evicts)
     run = drilled(plan_of("store-freezes,pd-cut-off"))
     ended = run.of(Ended)[0]
-    evicted, readmitted = (each for each in run.of(Event) if each.node == "kv1")
+    evicted, readmitted = (event for event in run.of(Event) if event.node == "kv1")
     assert (evicted.kind, readmitted.kind) == ("evicted", "readmitted")
     assert ended.whole[1] < 40 * SECOND < readmitted.time < ended.time
     assert (ended.readmitted, ended.why_unsettled, run.of(Skipped)) == (["kv1"], "", [])
@@ -134,9 +134,9 @@ def test_the_users_pd_is_not_changed_and_its_eviction_spoils_later_rows(script, 
     not_ours = ClusterChoice("sim", simulated=True, owned=False)
     monkeypatch.setattr(RunOptions, "cluster_choice", not_ours)
     run = drilled(plan)
-    assert [each.kind for each in run.of(Event)] == ["evicted"]
+    assert [event.kind for event in run.of(Event)] == ["evicted"]
     assert "kv1 evicted" in run.of(Ended)[0].why_unsettled
-    assert [(each.failure, each.is_spoilt) for each in run.of(Skipped)] == [("disk-full", False), ("pd-dies", True)]
+    assert [(entry.failure, entry.is_spoilt) for entry in run.of(Skipped)] == [("disk-full", False), ("pd-dies", True)]
     assert len(run.faults) == 1
 
 
@@ -255,7 +255,7 @@ def test_the_baseline_is_back_only_if_every_region_serves(succeeds, late_s, lack
 def verdict_of(plan):
     """Return the verdict of the drill's checker, and the faults."""
     history = simulate_run(plan)
-    [verdict] = [each for each in judge(history, plan.spec).verdicts if each.checker == DRILL_CHECKER]
+    [verdict] = [verdict for verdict in judge(history, plan.spec).verdicts if verdict.checker == DRILL_CHECKER]
     return verdict, faults_of(history)
 
 

@@ -110,7 +110,9 @@ def test_the_headline_claims_no_loss_only_after_a_complete_audit():
 
 
 def test_a_service_that_did_not_return_gives_no_upper_bound_to_a_median_or_a_range():
-    quick, slow, stuck = (repeat(each) for each in (row(), row(down=(20, 21)), row(down=(5, 6), state="until-repair")))
+    quick, slow, stuck = (
+        repeat(measured) for measured in (row(), row(down=(20, 21)), row(down=(5, 6), state="until-repair"))
+    )
     down = drill(quick, slow, stuck).rows[0].columns["down"]
     assert (down.lowest, down.median, down.highest) == (Figure(5, 10.5), Figure(10, 21), Figure(20, None))
     assert drill(quick, stuck).rows[0].columns["down"].median.most is None
@@ -121,7 +123,7 @@ def test_junit_has_a_test_for_each_row_with_its_figures():
     result = drill(repeat(*rows, code=ExitCode.ANOMALY), limits=["down < 30s"])
     suite = ET.fromstring(junit({"drill": as_outcome(result)}))
     cases = {case.get("name").removeprefix("drill: "): case for case in suite}
-    problems = {name: [each.tag for each in case if each.get("message")] for name, case in cases.items()}
+    problems = {name: [child.tag for child in case if child.get("message")] for name, case in cases.items()}
     assert problems == {
         "drill": ["failure"],
         "store-dies": [],
@@ -131,14 +133,14 @@ def test_junit_has_a_test_for_each_row_with_its_figures():
         "pd-dies": ["error"],
     }
     assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["6", "3", "1", "1"]
-    figures = {each.get("name"): each.get("value") for each in cases["store-freezes"].iter("property")}
+    figures = {element.get("name"): element.get("value") for element in cases["store-freezes"].iter("property")}
     assert (figures["down.least"], figures.get("down.most"), figures["failed.most"]) == ("40", None, "0.07")
 
 
 def test_a_crowded_machine_breaks_no_limit_of_time_but_excuses_no_loss():
     crowded = replace(repeat(row(lost=1)), crowding="other programs took 50% of the run's cores")
     result = drill(crowded, limits=["down < 5s", "down < 15s", "lost <= 0"])
-    assert [each.verdict for each in result.limits] == ["unknown", "holds", "broken"]
+    assert [limit.verdict for limit in result.limits] == ["unknown", "holds", "broken"]
 
 
 def test_crowding_in_the_run_of_a_disaster_excuses_no_row_of_another_run():
@@ -170,7 +172,7 @@ def test_a_limit_says_what_the_figure_means():
 def test_payments_that_the_harness_began_late_break_no_limit_of_theirs():
     late = row(remarks=["The harness was a limit: 7 payments began late or never, although clients were free."])
     result = drill(repeat(late), limits=["failed < 5%", "slow < 100ms", "down < 5s"])
-    assert [each.verdict for each in result.limits] == ["unknown", "unknown", "broken"]
+    assert [limit.verdict for limit in result.limits] == ["unknown", "unknown", "broken"]
 
 
 def test_a_loss_is_called_permitted_once_and_only_if_its_run_says_so():

@@ -78,7 +78,7 @@ def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
     done = gate(tmp_path, text, "--format", "json")
     assert done.returncode == ExitCode.UNKNOWN, done.stdout + done.stderr
     *runs, budget = json.loads(done.stdout)
-    names = {each["name"] for each in runs}
+    names = {run["name"] for run in runs}
     assert names == {
         f"{workload}, {nemesis}, seed 1" for workload in ("bank", "register") for nemesis in ("none", "partition")
     }
@@ -197,7 +197,7 @@ class Crashing(SimCluster):
     panics = ()
 
     async def find_exits(self, _origin_ns):
-        return [ServerExit(at, "kv2", 1, "crash", [PANICS[each]], at + 1) for at, each in enumerate(self.panics)]
+        return [ServerExit(at, "kv2", 1, "crash", [PANICS[panic]], at + 1) for at, panic in enumerate(self.panics)]
 
 
 @pytest.mark.long
@@ -244,8 +244,8 @@ def test_each_seed_is_a_run(tmp_path):
     done = run(tmp_path, "--seeds", "3,5-6", "--format", "json", *SHORT)
     assert done.returncode == ExitCode.VALID, done.stderr
     runs = json.loads(done.stdout)
-    assert [each["name"] for each in runs] == ["bank, seed 3", "bank, seed 5", "bank, seed 6"]
-    assert {each["code"] for each in runs} == {ExitCode.VALID}
+    assert [run["name"] for run in runs] == ["bank, seed 3", "bank, seed 5", "bank, seed 6"]
+    assert {run["code"] for run in runs} == {ExitCode.VALID}
     assert len(list(tmp_path.glob("bank/*-seed*/report.html"))) == 3
 
 

@@ -146,7 +146,7 @@ def test_a_mistake_is_refused_before_the_first_run(run_gate, table, text, named)
 def test_a_change_fails_the_gate_only_on_request(monkeypatch, run_gate, *, found, table, words, code, tags):
     made_up_searches(monkeypatch, [found])
     ended, text = run_gate(table, "--junit", "junit.xml", *words)
-    assert (ended, [each.tag for each in ET.parse("junit.xml").iterfind("testcase/*")]) == (code, tags)
+    assert (ended, [element.tag for element in ET.parse("junit.xml").iterfind("testcase/*")]) == (code, tags)
     assert ("accepted" if words else SIGNATURE if found is CHANGED else found.rule) in text
     assert "broken rule" not in Path("junit.xml").read_text()
 
@@ -215,7 +215,7 @@ def test_compare_accepts_a_change_afterwards(monkeypatch, run_gate, call):
     made_up_searches(monkeypatch, [CHANGED])
     run_gate('changes = "fail"')
     code, comparison = compared(call, "--known", "known.toml")
-    assert (code, [each["accepted"] for each in comparison["lockstep"]["findings"]]) == (ExitCode.VALID, [True])
+    assert (code, [finding["accepted"] for finding in comparison["lockstep"]["findings"]]) == (ExitCode.VALID, [True])
 
 
 def test_compare_leaves_out_a_search_against_another_release(monkeypatch, run_gate, call):

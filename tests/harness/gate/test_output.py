@@ -64,7 +64,7 @@ def test_a_valid_run_shows_its_broken_rule_and_its_warning_everywhere(details, t
 def test_warnings_that_differ_only_in_numbers_share_a_line():
     texts = ("3 lines were lost", "40 lines were lost", "the disk is full")
     outcomes = [RunOutcome(ExitCode.VALID, "", "", "", warnings=[RunWarning("warning", text)]) for text in texts]
-    assert [each.text for each in warnings_in(outcomes)] == [
+    assert [warning.text for warning in warnings_in(outcomes)] == [
         "in 2 runs, for example: 3 lines were lost",
         "in 1 run: the disk is full",
     ]
@@ -72,7 +72,7 @@ def test_warnings_that_differ_only_in_numbers_share_a_line():
 
 def test_the_effort_names_the_weakest_run():
     efforts = (Effort(1000, 1.0, "TiKV 8.5.4"), Effort(40, 0.255, "TiKV 8.5.4"))
-    assert effort_facts([VALID, *(RunOutcome(ExitCode.VALID, "", "", "", effort=each) for each in efforts)]) == {
+    assert effort_facts([VALID, *(RunOutcome(ExitCode.VALID, "", "", "", effort=effort) for effort in efforts)]) == {
         "versions": "TiKV 8.5.4",
         "operations": "1,040 ok; 40 in the run with the fewest",
         "served": "25% of the time in the worst run",

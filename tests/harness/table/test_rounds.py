@@ -20,8 +20,8 @@ def search(workload, given, rounds=10):
     said = " ".join(leave_out_triggers(tally))
     for number in range(rounds):
         tally.rounds.append(Round(number + 1, draw_next(tally), ExitCode.VALID, testing_s=90))
-    recipes = [each.recipe for each in tally.rounds if each.recipe.workload == "table"]
-    return [sort_of(each).spec(RoundOrder(1, each, 90, given)) for each in recipes], said
+    recipes = [drawn.recipe for drawn in tally.rounds if drawn.recipe.workload == "table"]
+    return [sort_of(recipe).spec(RoundOrder(1, recipe, 90, given)) for recipe in recipes], said
 
 
 @pytest.mark.parametrize(
@@ -34,8 +34,8 @@ def test_a_search_draws_the_table_unless_an_option_rules_it_out(given, has_table
 @pytest.mark.parametrize(("version", "has_engine"), [("v8.5.8", True), ("v8.1.2", False)])
 def test_rounds_draw_the_engine_where_the_release_has_it(version, has_engine):
     specs, _ = search("table", {"version": version})
-    assert any(each.workload_options["engine_mb"] for each in specs) == has_engine
-    assert not any(each.value_size or each.change_feed for each in specs)
+    assert any(spec.workload_options["engine_mb"] for spec in specs) == has_engine
+    assert not any(spec.value_size or spec.change_feed for spec in specs)
 
 
 @pytest.mark.parametrize(
@@ -47,5 +47,5 @@ def test_rounds_draw_the_engine_where_the_release_has_it(version, has_engine):
 )
 def test_only_new_leaves_lookups_out_and_says_so(given, lookups, words):
     specs, said = search("table", given, rounds=2)
-    assert {each.workload_options["lookups"] for each in specs} == {lookups}
+    assert {spec.workload_options["lookups"] for spec in specs} == {lookups}
     assert words in said
