@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 Floats = NDArray[np.float64]
 
 _LEAST: Final = 1e-9  # replaces 0, which has no ratio
-_FOLD: Final = 10  # larger ratios are written as such, smaller ones in percent
+_FOLD: Final = 10  # a ratio from this size on is written as a factor, a smaller one in percent
 _EXACT: Final = 10_000  # pairs; with more of them the normal distribution is as good
 
 
@@ -35,7 +35,7 @@ class Change(msgspec.Struct, frozen=True):
 def measure_change(groups: Sequence[tuple[Sequence[float], Sequence[float]]], error: float) -> Change:
     """Return the ratio of B's median to A's, with an interval that misses it with probability ``error``.
 
-    A group has independent values that measure the same, at least one of each side.
+    Each group has independent values of A and of B from the same tests, at least one for each side.
     """
     pairs = [np.divide.outer(np.maximum(b, _LEAST), np.maximum(a, _LEAST)).ravel() for a, b in groups]
     ratios = np.sort(np.concatenate(pairs))
@@ -45,7 +45,7 @@ def measure_change(groups: Sequence[tuple[Sequence[float], Sequence[float]]], er
     outside = int(np.searchsorted(chances, error / 2, side="right"))  # pairs beyond each end of the interval
     if not outside:
         return Change(ratio)
-    # Ranks and medians may disagree. The interval then has both, so it does not contradict the change.
+    # Ranks and medians may disagree. The interval then includes the ratio, so it does not contradict the change.
     return Change(ratio, min(float(ratios[outside - 1]), ratio), max(float(ratios[-outside]), ratio))
 
 
@@ -54,7 +54,9 @@ def medians(groups: Sequence[tuple[Sequence[float], Sequence[float]]]) -> tuple[
     pairs = [len(a) * len(b) for a, b in groups]
     weights = [number / sum(pairs) for number in pairs]
     middles = [[max(float(median(values)), _LEAST) for values in group] for group in groups]
-    a, b = (math.prod(each[side] ** weight for each, weight in zip(middles, weights, strict=True)) for side in (0, 1))
+    a, b = (
+        math.prod(middle[side] ** weight for middle, weight in zip(middles, weights, strict=True)) for side in (0, 1)
+    )
     return a, b
 
 
@@ -74,7 +76,7 @@ def geometric_mean(values: Sequence[float]) -> float:
 
 
 def seeds_needed(error: float) -> int:
-    """Return how many seeds, so independent values, each side needs for an interval with this error."""
+    """Return how many seeds (independent values) each side needs for an interval with this error."""
     seeds = 2
     while 1 / math.comb(2 * seeds, seeds) > error / 2:
         seeds += 1

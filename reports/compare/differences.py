@@ -59,13 +59,17 @@ def compare_sides(
     error = ERROR / max(len(common) + len(names), 1)
     differences = [_difference(name, _by_seed(a, b, name), error) for name in common]
     anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), error) for name in names]
-    worse = [f"{'more often' if each.a else 'a new anomaly,'} {each.name}" for each in anomalies if each.state == WORSE]
-    worse += [f"{each.label} ({each.percent})" for each in differences if each.state == WORSE]
+    worse = [
+        f"{'more often' if anomaly.a else 'a new anomaly,'} {anomaly.name}"
+        for anomaly in anomalies
+        if anomaly.state == WORSE
+    ]
+    worse += [f"{difference.label} ({difference.percent})" for difference in differences if difference.state == WORSE]
     needed = max(SEEDS, seeds_needed(error))
     undecided = _without_verdict(b) + _unjudged(
-        a, b, [it for it in measures if it not in optional], differences, needed
+        a, b, [name for name in measures if name not in optional], differences, needed
     )
-    judged = {each.measure for each in differences if each.state != TOO_FEW}
+    judged = {difference.measure for difference in differences if difference.state != TOO_FEW}
     if rare := [name.removeprefix(AFTER) for name in measures if name in optional and name not in judged]:
         notes = [*notes, f"Too few seeds drew these faults to judge the recovery after them: {listed(rare)}."]
     if upgrade:
@@ -76,7 +80,7 @@ def compare_sides(
     if lockstep:
         worse += lockstep.worse
         undecided += filter(None, [lockstep.undecided])
-    shared = [each.name for each in anomalies if each.a and each.b]
+    shared = [anomaly.name for anomaly in anomalies if anomaly.a and anomaly.b]
     return Comparison(
         code=ExitCode.ANOMALY if worse else ExitCode.UNKNOWN if undecided else ExitCode.VALID,
         worse=worse,
@@ -122,12 +126,17 @@ def _difference(measure: str, groups: Sequence[tuple[list[float], list[float]]],
     state = TOO_FEW
     if change.low is not None and change.high is not None:
         rose, fell = change.low > 1, change.high < 1
-        state = SAME if not rose and not fell else WORSE if rose != (measure == THROUGHPUT) else BETTER
+        if not rose and not fell:
+            state = SAME
+        elif measure == THROUGHPUT:
+            state = BETTER if rose else WORSE
+        else:
+            state = WORSE if rose else BETTER
     return Difference(measure, *medians(groups), change, state)
 
 
 def _seeds_with(anomaly: str, side: Side) -> tuple[int, int]:
-    """Return the number of seeds that led to an anomaly, and that of all seeds."""
+    """Return the number of seeds that led to an anomaly, and the number of all seeds."""
     return len({run.seed for run in side.runs if anomaly in run.anomalies}), len({run.seed for run in side.runs})
 
 
@@ -164,7 +173,7 @@ def _unjudged(a: Side, b: Side, measures: Sequence[str], differences: Sequence[D
         if found := [(name, test) for name in measures for own, test in sorted(only) if own == name]:
             labels = listed(list(dict.fromkeys(LABELS.get(name, name) for name, _ in found)))
             reasons.append(f"Only {side} has measured {labels}, as in the test {found[0][1]!r}.")
-    judged = {each.measure for each in differences if each.state != TOO_FEW}
+    judged = {difference.measure for difference in differences if difference.state != TOO_FEW}
     shared = {name for name, _ in of_a & of_b}
     few = [LABELS.get(name, name) for name in measures if name in shared and name not in judged]
     if few or not judged:

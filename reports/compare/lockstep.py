@@ -60,20 +60,20 @@ class LockstepSearches(msgspec.Struct):
     @property
     def worse(self) -> list[str]:
         """What is worse in B, in words."""
-        failing = [each for each in self.findings if each.is_worse]
-        broken = sum(bool(each.broken_by) for each in failing)
+        failing = [finding for finding in self.findings if finding.is_worse]
+        broken = sum(bool(finding.broken_by) for finding in failing)
         numbers = {"broken promise": broken, "change": len(failing) - broken}
         return [f"{count(number, noun)} in lockstep" for noun, number in numbers.items() if number]
 
 
 def merge_searches(results: Sequence[FuzzResult]) -> LockstepSearches:
     """Add up searches, the oldest first. Where several have a finding, the newest one decides whether it counts."""
-    found = {(each.signature, each.broken_by): each for result in results for each in _findings_of(result)}
+    found = {(finding.signature, finding.broken_by): finding for result in results for finding in _findings_of(result)}
     has_verdict = any(map(_has_verdict, results))
     return LockstepSearches(
-        [each.folder for each in results],
-        sum(each.judged for each in results),
-        sorted(found.values(), key=lambda each: (not each.is_worse, each.accepted)),
+        [result.folder for result in results],
+        sum(result.judged for result in results),
+        sorted(found.values(), key=lambda finding: (not finding.is_worse, finding.accepted)),
         "" if has_verdict else f"The search in lockstep has no verdict on B ({results[-1].headline}).",
     )
 
@@ -84,7 +84,7 @@ def _has_verdict(result: FuzzResult) -> bool:
 
 
 def _findings_of(result: FuzzResult) -> list[LockstepFinding]:
-    programs = {each.folder: each for each in result.findings}
+    programs = {finding.folder: finding for finding in result.findings}
     findings = []
     for listed in result.listed():
         program = programs.get(listed.folder)
@@ -113,9 +113,9 @@ def _broken_by(listed: ListedFinding, program: FuzzFinding | None, crashes: Sequ
             return "A"
         in_a = broken_promise(program.trace.against) if program.trace.against else None
         return BOTH if in_a and in_a.rule == program.violation.rule else "B"
-    if program and program.trace.against:  # a crash has the requests of a second build only if that crashes too
+    if program and program.trace.against:  # a crash has the requests of a second build only if that build crashes too
         return BOTH
-    alike = [each.facts for each in crashes if each.signature == finding.signature]
+    alike = [crash.facts for crash in crashes if crash.signature == finding.signature]
     alike += [program.violation.facts or NO_FACTS] if program else []
-    sides = {"A" if each.node.endswith(OF_OTHER) else "B" for each in alike}
+    sides = {"A" if facts.node.endswith(OF_OTHER) else "B" for facts in alike}
     return BOTH if len(sides) > 1 else sides.pop()

@@ -41,8 +41,8 @@ class ComparedRun(msgspec.Struct):
     Attributes:
         test: the workload and the faults.
         verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
-        measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault, and the longest
-            outage of writes. That is at least the time from which an outage counts, because 0 has no ratio.
+        measures: as in ``reports/statistics/measures.py``, with the recovery after each kind of fault and the longest
+            outage of writes. A shorter outage than ``NOTABLE_NS`` is rounded up to it, because 0 has no ratio.
         known: the bugs that explain further anomalies, see ``--known``.
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
         reported: the titles of the findings that are only reported.
@@ -134,8 +134,8 @@ class Comparison(msgspec.Struct):
         upgrade: the runs that upgraded A to B; None if there were none.
         is_cost: whether only the runs of B had a rolling upgrade, so that the differences are what it costs.
         lockstep: the searches that sent the same requests to A and B; None if there were none.
-        mended: the known bugs of A's servers that those of B lack. They decide no verdict.
-        brought: those of B's servers that those of A lack.
+        mended: the known bugs that B fixes: only A's servers have them. They decide no verdict.
+        brought: the known bugs that B introduces: only B's servers have them.
     """
 
     code: ExitCode

@@ -18,8 +18,8 @@ class NodeCost(msgspec.Struct):
     """What the upgrades of a node cost in several runs. Times are in ns; the medians are those of the runs.
 
     Attributes:
-        upgrades: how often it was seen at work with the new release, of how many runs that began to replace it.
-        took_ns: the median time that it took.
+        upgrades: how many upgrades of the node were verified, and how many began.
+        took_ns: the median duration of an upgrade.
         before_ns, during_ns: the medians of the median latencies; None if no run had enough operations.
         outage_ns: the longest outage of all runs.
         forced: the steps that stopped it while it led regions. The latencies and the outage leave them out.
@@ -60,7 +60,7 @@ def costs_of(steps: Sequence[UpgradeStep]) -> list[NodeCost]:
             outage_ns=max((step.outage_ns for step in own if not step.forced), default=0),
             forced=sum(step.forced for step in own),
         )
-        for node, own in sorted(nodes.items(), key=lambda each: (not each[0].startswith("pd"), each[0]))
+        for node, own in sorted(nodes.items(), key=lambda pair: (not pair[0].startswith("pd"), pair[0]))
     ]
 
 

@@ -69,8 +69,10 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
     _add_usage(text, comparison)
     if comparison.known:
         text.blank()
-    for each in comparison.known:
-        text.entry("known", f"{each.name}: {count(each.a, 'run')} of A, {each.b} of B, {each.upgrade} of the upgrade")
+    for known in comparison.known:
+        text.entry(
+            "known", f"{known.name}: {count(known.a, 'run')} of A, {known.b} of B, {known.upgrade} of the upgrade"
+        )
     if comparison.upgrade:
         text.blank()
         text.entry("upgrade", f"{comparison.upgrade.path}: {_runs(comparison.upgrade)}")
@@ -94,7 +96,7 @@ def _add_side(text: Page, name: str, side: Side) -> None:
 
 
 def _changed_bugs(comparison: Comparison) -> dict[str, list[KnownBug]]:
-    """Return the known bugs that the upgrade from A to B mends or brings, by the words for that."""
+    """Return the known bugs that the upgrade from A to B fixes or introduces, by the heading of each group."""
     changed = {
         "mends": [bug for bug in comparison.mended if bug.is_certain],
         "may mend": [bug for bug in comparison.mended if not bug.is_certain],
@@ -117,7 +119,7 @@ def _usage_rows(comparison: Comparison) -> list[tuple[str, ...]]:
     for measure, words in MEASURES.items():
         peaks = [[run.peaks[measure] for run in side.runs if measure in run.peaks] for side in sides]
         if any(peaks):
-            rows.append((f"peak of {words}", *(amount(measure, median(each)) if each else "-" for each in peaks)))
+            rows.append((f"peak of {words}", *(amount(measure, median(values)) if values else "-" for values in peaks)))
     reported = sorted({name for side in sides for run in side.runs for name in run.reported})
     return rows + [
         (name, *(count(sum(name in run.reported for run in side.runs), "run") for side in sides)) for name in reported
@@ -136,15 +138,15 @@ def _add_lockstep(text: Page, searches: LockstepSearches | None) -> None:
         return
     text.blank()
     text.entry("lockstep", _lockstep_words(searches))
-    for each in searches.findings:
+    for finding in searches.findings:
         text.blank()
-        text.add(f"{each.signature}: {_standing(each)}", style="bold" if each.is_worse else "")
-        text.add(each.sentence, indent=2)
-        text.verbatim("  report", _table_link(each.report, each))
+        text.add(f"{finding.signature}: {_standing(finding)}", style="bold" if finding.is_worse else "")
+        text.add(finding.sentence, indent=2)
+        text.verbatim("  report", _table_link(finding.report, finding))
 
 
 def _lockstep_words(searches: LockstepSearches) -> str:
-    changes = sum(not each.broken_by for each in searches.findings)
+    changes = sum(not finding.broken_by for finding in searches.findings)
     found = {"change": changes, "broken promise": len(searches.findings) - changes}
     shown = listed([count(number, noun) for noun, number in found.items() if number]) or "no change"
     return f"A and B got the same single requests in {count(searches.programs, 'program')}, which showed {shown}."
@@ -166,7 +168,7 @@ def summary(comparison: Comparison) -> str:
         return f"Worse {'with the upgrade' if comparison.is_cost else 'in B'}: {listed(comparison.worse)}."
     if comparison.undecided:
         return " ".join(comparison.undecided)
-    new = [each for each in comparison.lockstep.findings if not each.accepted] if comparison.lockstep else []
+    new = [finding for finding in comparison.lockstep.findings if not finding.accepted] if comparison.lockstep else []
     review = f" Review {count(len(new), 'finding')} of the search in lockstep." if new else ""
     if comparison.is_cost:
         return f"The upgrade caused no new anomaly, and no number is worse by more than chance explains.{review}"
@@ -192,8 +194,8 @@ def render_comparison(comparison: Comparison, page: Path) -> str:
         summary=summary(comparison),
         intervals=_explain_intervals(comparison),
         facts=_facts(comparison),
-        anomalies=[msgspec.structs.astuple(each) for each in comparison.anomalies],
-        known=[msgspec.structs.astuple(each) for each in comparison.known],
+        anomalies=[msgspec.structs.astuple(anomaly) for anomaly in comparison.anomalies],
+        known=[msgspec.structs.astuple(known) for known in comparison.known],
         changed_bugs={words: bug_rows(bugs) for words, bugs in _changed_bugs(comparison).items()},
         bugs_method=method_words,
         usage_heads=_USAGE_HEADS,
@@ -201,7 +203,7 @@ def render_comparison(comparison: Comparison, page: Path) -> str:
         cost_heads=COST_HEADS,
         runs={name: (_runs(side), side.runs) for name, side in sides.items()},
         heads=_HEADS,
-        rows=[difference_cells(each) for each in comparison.differences],
+        rows=[difference_cells(difference) for difference in comparison.differences],
         link=lambda run: os.path.relpath(Path(run.folder) / REPORT, folder),
         lockstep_words=_lockstep_words,
         standing=_standing,
@@ -221,7 +223,7 @@ def _facts(comparison: Comparison) -> list[tuple[str, ...]]:
 
 
 def _explain_intervals(comparison: Comparison) -> str:
-    return INTERVALS if any(each.change.low is not None for each in comparison.differences) else ""
+    return INTERVALS if any(difference.change.low is not None for difference in comparison.differences) else ""
 
 
 def _headline(comparison: Comparison) -> str:

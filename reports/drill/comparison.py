@@ -45,12 +45,12 @@ def _figures(row: ComparedFailure) -> list[_Compared]:
     return [
         _Compared(
             column,
-            _words(column, each.a),
-            _words(column, each.b),
-            _judgement(each),
-            each.test,
+            _words(column, figure.a),
+            _words(column, figure.b),
+            _judgement(figure),
+            figure.test,
         )
-        for column, each in row.columns.items()
+        for column, figure in row.columns.items()
         if column in COLUMNS
     ]
 
@@ -74,8 +74,10 @@ def comparison_text(comparison: DrillComparison, page: Path | None = None) -> st
     text.blank()
     for name, side in (("A", comparison.a), ("B", comparison.b)):
         add_entry(text, name, f"{side.path}: {_runs(side)}")
-    for number, each in enumerate(comparison.settings[:_SETTINGS]):
-        add_entry(text, "" if number else "changed", f"{each.name}: {each.a or _NOT_SET} to {each.b or _NOT_SET}")
+    for number, setting in enumerate(comparison.settings[:_SETTINGS]):
+        add_entry(
+            text, "" if number else "changed", f"{setting.name}: {setting.a or _NOT_SET} to {setting.b or _NOT_SET}"
+        )
     if more := comparison.settings[_SETTINGS:]:
         add_entry(text, "", f"and {count(len(more), 'more setting')}")
     text.blank()
@@ -92,17 +94,17 @@ def comparison_text(comparison: DrillComparison, page: Path | None = None) -> st
 
 
 def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
-    """Add the figures. Of many failures, add only ``down``, a loss, and what is worse or better."""
+    """Add the figures. With many failures, add only ``down``, losses, and figures that are worse or better."""
     compared = [row for row in rows if row.columns]
     if not compared:
         return
     is_short = len(compared) > _ALL_FIGURES
     cells: list[Sequence[str]] = [("failure", "figure", "A", "range", "B", "range", "B is")]
     for row in compared:
-        shown = [each for each in _figures(row) if not is_short or _matters(each)]
-        for number, each in enumerate(shown):
+        shown = [figure for figure in _figures(row) if not is_short or _matters(figure)]
+        for number, figure in enumerate(shown):
             name = "" if number else printable(row.failure, _NAME)
-            cells.append((name, each.column, *each.a, *each.b, each.judgement))
+            cells.append((name, figure.column, *figure.a, *figure.b, figure.judgement))
     if not any(row[3] or row[5] for row in cells[1:]):
         cells = [(*row[:3], row[4], row[6]) for row in cells]
     left = (0, 1, len(cells[0]) - 1)
@@ -145,7 +147,7 @@ def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
         comparison=comparison,
         lead=upper_first(rest),
         facts=facts,
-        settings=[(each.name, each.a or _NOT_SET, each.b or _NOT_SET) for each in comparison.settings],
+        settings=[(setting.name, setting.a or _NOT_SET, setting.b or _NOT_SET) for setting in comparison.settings],
         rows=[(title_of(row.failure), row.why, _figures(row)) for row in comparison.rows],
         heads=HEADS,
     )

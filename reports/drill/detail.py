@@ -1,4 +1,4 @@
-"""What a row of a drill's page opens to: its plot, where the time went, and how exact each time is."""
+"""The details below a row of a drill's page: its plot, where the time went, and how exact each time is."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def detail_of(number: int, line: Line, repeats: Sequence[Repeat]) -> Detail | No
         printed_plot=plot.replace(f"{name}-", f"{name}-printed-"),
         steps=[(bounds(step.at.least, step.at.most), step.what, step.setting) for step in row.steps],
         facts=_facts(row),
-        runs=[(each.seed, report_address(each), _figures(its)) for its, each in pairs] if pairs[1:] else [],
+        runs=[(run.seed, report_address(run), _figures(run_row)) for run_row, run in pairs] if pairs[1:] else [],
     )
 
 

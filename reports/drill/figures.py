@@ -18,7 +18,7 @@ def seconds(least: float, most: float | None) -> str:
     Both bounds lie within one unit of the last digit, or within the stated distance.
     """
     if most is None:
-        return f"> {_down(least, _digits(least))} s"
+        return f"> {_round_down(least, _digits(least))} s"
     middle = (least + most) / 2
     if least > 0:
         for digits in (1, 0):
@@ -26,15 +26,15 @@ def seconds(least: float, most: float | None) -> str:
             if shown and round(max(shown - least, most - shown), 6) <= 10**-digits:
                 return f"{shown:.{digits}f} s"
     if least < 1:
-        return f"< {_up(max(most, 0.1), _digits(most))} s"
-    return f"{round(middle)} \N{PLUS-MINUS SIGN}{_up(max(round(middle) - least, most - round(middle)), 0)} s"
+        return f"< {_round_up(max(most, 0.1), _digits(most))} s"
+    return f"{round(middle)} \N{PLUS-MINUS SIGN}{_round_up(max(round(middle) - least, most - round(middle)), 0)} s"
 
 
 def bounds(least: float, most: float | None) -> str:
     """Say what the record proves of a time: ``11.2 to 11.7 s``."""
     if most is None:
-        return f"at least {_down(least, 1)} s"
-    low, high = _down(least, 2 if most - least < 0.1 else 1), _up(most, 2 if most - least < 0.1 else 1)
+        return f"at least {_round_down(least, 1)} s"
+    low, high = _round_down(least, 2 if most - least < 0.1 else 1), _round_up(most, 2 if most - least < 0.1 else 1)
     if low == high:
         return f"{high} s"
     return f"{low} to {high} s" if float(low) else f"at most {high} s"
@@ -44,11 +44,11 @@ def _digits(value: float) -> int:
     return 1 if value < 10 else 0
 
 
-def _down(value: float, digits: int) -> str:
+def _round_down(value: float, digits: int) -> str:
     return f"{math.floor(round(value * 10**digits, 6)) / 10**digits:.{digits}f}"
 
 
-def _up(value: float, digits: int) -> str:
+def _round_up(value: float, digits: int) -> str:
     return f"{math.ceil(round(value * 10**digits, 6)) / 10**digits:.{digits}f}"
 
 
@@ -59,7 +59,7 @@ def latency(value: float) -> str:
 
 
 def share(value: float) -> str:
-    """Format a share in per cent. Only none is ``0 %``, and only all is ``100 %``."""
+    """Format a share in per cent. Only exactly 0 is ``0 %``, and only exactly 1 is ``100 %``."""
     if 0 < value < 0.001:
         return "< 0.1 %"
     if 0.99 < value < 1:
@@ -96,8 +96,8 @@ def range_text(column: str, summary: Summary | None) -> str:
     if COLUMNS[column].unit == "seconds" and column != "slow":
         least, most = summary.lowest.least, summary.highest.most
         if most is None:
-            return f"{_down(least, 0)}-{_down(summary.highest.least, 0)}+ s"
-        return f"{_down(least, _digits(most)) if least >= 0.1 else 0}-{_up(most, _digits(most))} s"
+            return f"{_round_down(least, 0)}-{_round_down(summary.highest.least, 0)}+ s"
+        return f"{_round_down(least, _digits(most)) if least >= 0.1 else 0}-{_round_up(most, _digits(most))} s"
     unit = high.lstrip("<> 0123456789.,")
     if unit == "s" and low.endswith("ms"):
         low = f"{summary.lowest.least:.1g}"

@@ -17,7 +17,7 @@ NO_LOSS: Final = "No acknowledged payment was lost."
 
 def loss_sentence(repeats: Sequence[Repeat]) -> str:
     """Say whether acknowledged payments were lost. Only a complete audit of every run proves that none was."""
-    audits = [each.table.lost for each in repeats if each.table and each.table.lost]
+    audits = [repeat.table.lost for repeat in repeats if repeat.table and repeat.table.lost]
     lost = known_losses(repeats)
     is_complete = bool(repeats) and len(audits) == len(repeats)
     if lost.count:
@@ -30,7 +30,7 @@ def loss_sentence(repeats: Sequence[Repeat]) -> str:
 
 
 def outage_sentence(lines: Sequence[Line]) -> str:
-    """Name the longest outage of writes in any run. One that only the repair ended is longer than any failover."""
+    """Name the longest outage of writes in any run. An outage that lasted until the repair outranks any failover."""
     downs = [(row.down, line) for line in lines for row in line.rows if row.state == "measured" and row.down]
     if not downs:
         return "No outage was measured."
@@ -38,8 +38,8 @@ def outage_sentence(lines: Sequence[Line]) -> str:
     if not outages:
         unseen = seconds(0, max(down.seconds.most for down, _ in downs)).removeprefix("< ")
         return f"No measured failure stopped writes for more than {unseen}."
-    down, line = max(outages, key=lambda each: _rank(each[0]))
-    longest = max(outages, key=lambda each: each[0].seconds.least)
+    down, line = max(outages, key=lambda outage: _rank(outage[0]))
+    longest = max(outages, key=lambda outage: outage[0].seconds.least)
     failure = _in_sentence(line)
     if down.state == "failover" and any(row.aftermath for row in line.rows):  # writes may have been down before
         return f"After the disaster, writes were down for {_length(down)} ({failure})."
@@ -51,7 +51,7 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         lasted = next(row.lasted for row in line.rows if row.down is down)
         repair = "the repair" if lasted is None else f"the repair after {lasted:.0f} s"
         sentence = f"Writes were down for {_length(down)} ({failure}), and did not return before {repair}."
-    if others := {each.name for other, each in outages if other.state in NO_FAILOVER} - {line.name}:
+    if others := {other.name for outage, other in outages if outage.state in NO_FAILOVER} - {line.name}:
         sentence += f" {count(len(others), 'more failure')} had no failover."
     if longest[0].seconds.least > down.seconds.least:
         sentence += f" The longest outage lasted {_length(longest[0])} ({_in_sentence(longest[1])})."

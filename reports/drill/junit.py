@@ -25,7 +25,7 @@ def add_rows(suite: ET.Element, name: str, result: DrillResult) -> None:
             tag, kind, message = problem
             ET.SubElement(case, tag, type=kind, message=printable(message, _TEXT))
         if row.columns:
-            ET.SubElement(case, "system-out").text = "\n".join(printable(each, _TEXT) for each in _lines(row, result))
+            ET.SubElement(case, "system-out").text = "\n".join(printable(line, _TEXT) for line in _lines(row, result))
 
 
 def _add_properties(parent: ET.Element, row: FailureSummary) -> None:
@@ -40,10 +40,10 @@ def _problem(row: FailureSummary, result: DrillResult) -> tuple[str, str, str] |
     """Return the tag, the type and the message of a row that does not pass."""
 
     def limits(verdict: str) -> str:
-        return "; ".join(each.text for each in result.limits if each.rows.get(row.failure) == verdict)
+        return "; ".join(limit.text for limit in result.limits if limit.rows.get(row.failure) == verdict)
 
     lost = row.columns.get("lost")
-    if lost and lost.highest.least and any(each.code == ExitCode.ANOMALY for each in result.repeats):
+    if lost and lost.highest.least and any(repeat.code == ExitCode.ANOMALY for repeat in result.repeats):
         return "failure", "anomaly", f"lost: {figure_words(lost.highest, 'transfers')}"
     if broken := limits("broken"):
         return "failure", "broken limit", f"broken: {broken}"
@@ -55,11 +55,11 @@ def _problem(row: FailureSummary, result: DrillResult) -> tuple[str, str, str] |
 
 
 def _lines(row: FailureSummary, result: DrillResult) -> list[str]:
-    lines = ["The cluster was simulated: these seconds are a model's."] * result.is_simulated
+    lines = ["The cluster was simulated: these seconds are a model's."] if result.is_simulated else []
     for name, column in COLUMNS.items():
         lines.append(f"{name}: {_words(row.columns.get(name), column.unit, len(result.repeats))}")
-    remarks = [text for each in result.repeats if each.table for text in each.table.remarks]
-    remarks += [text for each in rows_of(result.repeats, row.failure) for text in each.remarks]
+    remarks = [text for repeat in result.repeats if repeat.table for text in repeat.table.remarks]
+    remarks += [text for repeat_row in rows_of(result.repeats, row.failure) for text in repeat_row.remarks]
     return [*lines, *dict.fromkeys(remarks)]
 
 

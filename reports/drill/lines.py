@@ -58,7 +58,7 @@ class Line:
 
     @property
     def remarks(self) -> list[str]:
-        """The remarks of all repeats. Of those that differ only in their numbers, the first stands for all."""
+        """The remarks of all repeats. Of remarks that differ only in their numbers, only the first is kept."""
         runs = len(self.rows)
         remarks = [remark for row in self.rows for remark in row.remarks]
         if runs == 1:
@@ -73,7 +73,7 @@ def lines_of(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> l
     """Return the baseline and a line for each failure; nothing without failures."""
     if not failures:
         return []
-    return [_baseline(repeats), *(_line(each, rows_of(repeats, each.failure)) for each in failures)]
+    return [_baseline(repeats), *(_line(failure, rows_of(repeats, failure.failure)) for failure in failures)]
 
 
 def measured_runs(lines: Sequence[Line]) -> str:
@@ -88,7 +88,7 @@ def title_of(failure: str) -> str:
 
 
 def _baseline(repeats: Sequence[Repeat]) -> Line:
-    rows = [Row(BASELINE, "measured", service=each.table and each.table.baseline) for each in repeats]
+    rows = [Row(BASELINE, "measured", service=repeat.table and repeat.table.baseline) for repeat in repeats]
     cells = {column: _cell(column, summary_of(rows, column), len(rows)) for column in ("failed", "slow")}
     return Line(BASELINE, "No failure (baseline)", dict.fromkeys(COLUMNS, Cell()) | cells)
 
@@ -122,9 +122,9 @@ def _cell(column: str, summary: Summary | None, runs: int) -> Cell:
 
 
 def _lost(rows: Sequence[Row]) -> Cell:
-    """Add up the losses of all runs, because a median would hide a rare one. Only all runs together prove a 0."""
+    """Add up the losses of all runs, because a median would hide a rare one. Show 0 only if all runs prove it."""
     known, runs = [row.lost for row in rows if row.lost], len(rows)
-    number, money = sum(each.count for each in known), sum(each.money for each in known)
+    number, money = sum(loss.count for loss in known), sum(loss.money for loss in known)
     note = f"unknown in {runs - len(known)} of {runs} runs" if 0 < len(known) < runs else ""
     if number:
         return Cell(f"{number:,}", f"{money:,}", note=note, tone="bad", is_partial=bool(note))
@@ -154,13 +154,13 @@ def brief_remarks(lines: Sequence[Line]) -> list[str]:
 
 def general_remarks(repeats: Sequence[Repeat], notes: Sequence[str] = ()) -> list[str]:
     """Return the sentences that qualify the whole table, each once."""
-    remarks = [remark for each in repeats if each.table for remark in each.table.remarks]
-    return list(dict.fromkeys([*notes, *remarks, *(warning for each in repeats for warning in each.warnings)]))
+    remarks = [remark for repeat in repeats if repeat.table for remark in repeat.table.remarks]
+    return list(dict.fromkeys([*notes, *remarks, *(warning for repeat in repeats for warning in repeat.warnings)]))
 
 
 def load_words(repeats: Sequence[Repeat]) -> dict[str, str]:
     """Describe the ``load`` and the ``regions`` of the runs, as far as they are known."""
-    tables = [each.table for each in repeats if each.table]
+    tables = [repeat.table for repeat in repeats if repeat.table]
     if not tables:
         return {}
     rates = listed([f"{rate:,g}" for rate in sorted({table.payments for table in tables})])

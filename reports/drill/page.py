@@ -30,7 +30,7 @@ def render_drill(result: DrillResult) -> str:
     sentences = [loss_sentence(result.repeats), outage_sentence(table.lines), coverage_sentence(table.lines)]
     # A drill can fail without a loss, and then "nothing was lost" must not be the heading.
     title = sentences.pop(0) if result.code == ExitCode.VALID else result.headline
-    runs = sum(len(each.runs) for each in result.repeats)
+    runs = sum(len(repeat.runs) for repeat in result.repeats)
     times = "once" if len(result.repeats) == 1 else f"{len(result.repeats)} times"
     repeats = {"repeats": f"each failure {times}" + (f", in {count(runs, 'run')}" if result.repeats[0].further else "")}
     return render_page(

@@ -19,7 +19,7 @@ _DECADES: Final = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10
 
 def row_plot(name: str, row: Row) -> Markup:
     """Return an SVG figure of a row that has a curve. ``name`` must be unique on the page."""
-    edges = [*(each.at for each in row.curve), row.curve[-1].at + 1]
+    edges = [*(second.at for second in row.curve), row.curve[-1].at + 1]
 
     states = row.aftermath.states if row.aftermath else []
 
@@ -42,7 +42,7 @@ def row_plot(name: str, row: Row) -> Markup:
 
 
 def _draw_states(axes: Any, states: list[tuple[float, str]], edges: list[int]) -> None:
-    """Draw a bar for each state. PD has none after a forced recovery, so the last look ends the last bar."""
+    """Draw a bar for each state. PD has none after a forced recovery, so the last poll ends the last bar."""
     axes.set_title("PD's state of DR Auto-Sync")
     for (begin, state), (end, _) in pairwise(states):
         left, right = max(begin, edges[0]), min(end, edges[-1])
@@ -56,7 +56,7 @@ def _draw_states(axes: Any, states: list[tuple[float, str]], edges: list[int]) -
 
 def _draw_succeeded(axes: Any, row: Row, edges: list[int]) -> None:
     axes.set_title("payments due in this second that succeeded")
-    shares = [100 * each.ok / each.due if each.due else math.nan for each in row.curve]
+    shares = [100 * second.ok / second.due if second.due else math.nan for second in row.curve]
     _draw_steps(axes, edges, shares)
     axes.set_ylim(-4, 106)
     axes.set_yticks([0, 50, 100], ["0 %", "50 %", "100 %"])
@@ -65,7 +65,7 @@ def _draw_succeeded(axes: Any, row: Row, edges: list[int]) -> None:
 def _draw_slowest(axes: Any, row: Row, edges: list[int]) -> None:
     """Draw the logarithms on a linear axis, which takes half the time of a logarithmic one."""
     axes.set_title("the slowest of them")
-    levels = [math.nan if each.slowest is None else math.log10(max(each.slowest, 0.001)) for each in row.curve]
+    levels = [math.nan if second.slowest is None else math.log10(max(second.slowest, 0.001)) for second in row.curve]
     known = [level for level in levels if not math.isnan(level)] or [-2.0]
     low, high = math.floor(min(known)), max(math.ceil(max(known)), 0)
     _draw_steps(axes, edges, levels)
@@ -76,6 +76,6 @@ def _draw_slowest(axes: Any, row: Row, edges: list[int]) -> None:
 
 
 def _draw_steps(axes: Any, edges: list[int], values: list[float]) -> None:
-    """Draw each value over its second. A second without one stays empty."""
+    """Draw each value over its second. A second without a value stays empty."""
     times = [time for pair in pairwise(edges) for time in pair]
     axes.plot(times, [value for value in values for _ in range(2)], color=plots.OKAY, linewidth=1.4)

@@ -45,7 +45,7 @@ def write_reconciliation(folder: RunFolder, history: History) -> list[str]:
         done = history.op(int(audit.transfers.completed[place])) if audit.is_owed[place] else None
         finding = "torn" if is_torn[place] else "lost" if is_lost[place] else "in doubt"
         request = [call.value[name] for name in ("from", "to", "amount")]
-        halves = ["found" if each[place] else "missing" for each in (audit.has_debit, audit.has_credit)]
+        halves = ["found" if has_half[place] else "missing" for has_half in (audit.has_debit, audit.has_credit)]
         times = [f"{call.time / SECOND:.3f}", done.value.get("commit_ts") if done else ""]
         writer.writerow([call.value["id"], finding, "yes" if done else "no", *request, *halves, *times])
     try:

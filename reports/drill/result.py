@@ -68,7 +68,7 @@ class Summary(msgspec.Struct, frozen=True):
     """One column of one failure, over the repeats that have this figure.
 
     Attributes:
-        count: how many repeats have it. If there are more, the figure is unknown in the others.
+        count: how many repeats have the figure. It is unknown in all other repeats.
         lowest: with ``highest``, the range.
         states: for ``down`` and ``reads-down``, how many repeats had each ``Down.state``.
     """
@@ -146,7 +146,7 @@ class LimitOutcome(msgspec.Struct, frozen=True):
     Attributes:
         text: the limit as the user wrote it.
         column: a key of ``COLUMNS``.
-        why: a phrase with the worst figure, or with what is unknown; for a limit on all failures, also which count.
+        why: a phrase with the worst figure, or with what is unknown; a limit on all failures adds their number.
         rows: the verdict for each failure that counts.
     """
 

@@ -110,8 +110,8 @@ def _legend(lines: Sequence[Line], runs: int) -> Iterator[str]:
 
 def _add_verdicts(page: Page, result: DrillResult) -> None:
     """Add the first run that is not valid, and the limits."""
-    if bad := [each for each in result.repeats if each.verdict != "valid"]:
-        worst = next((each for each in bad if each.verdict == "anomaly"), bad[0])
+    if bad := [repeat for repeat in result.repeats if repeat.verdict != "valid"]:
+        worst = next((repeat for repeat in bad if repeat.verdict == "anomaly"), bad[0])
         seed = f"seed {worst.seed}: " if result.repeats[1:] else ""
         add_entry(page, "not valid", seed + (worst.summary or worst.headline), 4)
     for limit in result.limits:

@@ -38,7 +38,7 @@ def down_of(row: Row, column: str) -> Down | None:
 
 def rows_of(repeats: Sequence[Repeat], failure: str) -> list[Row]:
     """Return the row of a failure in each repeat. It is unknown in a repeat that does not have it."""
-    return [_row_of(each, failure) for each in repeats]
+    return [_row_of(repeat, failure) for repeat in repeats]
 
 
 def _row_of(repeat: Repeat, failure: str) -> Row:
@@ -50,9 +50,9 @@ def _row_of(repeat: Repeat, failure: str) -> Row:
 
 def known_losses(repeats: Sequence[Repeat]) -> Transfers:
     """Add up the lost transfers. If one run of a seed has no audit, the rows of its other runs still count."""
-    tables = [each.table for each in repeats if each.table]
+    tables = [repeat.table for repeat in repeats if repeat.table]
     losses = [lost for table in tables for lost in ([table.lost] if table.lost else [row.lost for row in table.rows])]
-    return Transfers(sum(each.count for each in losses if each), sum(each.money for each in losses if each))
+    return Transfers(sum(loss.count for loss in losses if loss), sum(loss.money for loss in losses if loss))
 
 
 def figures_of(rows: Sequence[Row], column: str) -> list[Figure]:
@@ -67,8 +67,8 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
         return None
 
     def bounds(choose: Callable[[list[float]], float]) -> Figure:
-        most = choose([each.upper for each in figures])
-        return Figure(choose([each.least for each in figures]), None if math.isinf(most) else most)
+        most = choose([figure.upper for figure in figures])
+        return Figure(choose([figure.least for figure in figures]), None if math.isinf(most) else most)
 
     states = Counter(down.state for row in rows if row.state == "measured" and (down := down_of(row, column)))
     return Summary(len(figures), bounds(median), bounds(min), bounds(max), dict(states.items()))
@@ -76,7 +76,7 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
 
 def summarise(repeats: Sequence[Repeat], named: Sequence[str] = ()) -> list[FailureSummary]:
     """Return a summary for each failure that a repeat has, or that is ``named``."""
-    found = [row.failure for each in repeats if each.table for row in each.table.rows]
+    found = [row.failure for repeat in repeats if repeat.table for row in repeat.table.rows]
     return [_summarise(rows_of(repeats, name)) for name in dict.fromkeys([*found, *named]) if name in FAILURES]
 
 

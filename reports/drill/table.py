@@ -41,7 +41,7 @@ HEADS: Final = {
 
 @dataclass(frozen=True)
 class ShownTable:
-    """The lines, each with its detail and the numbers of its remarks, and these remarks."""
+    """The lines of the table. For each line, ``details`` has its detail, and ``marks`` the numbers of its remarks."""
 
     lines: list[Line]
     details: list[Detail | None]

@@ -18,7 +18,7 @@ class GateEntry(msgspec.Struct):
 
     Attributes:
         verdict: as ``RunOutcome.verdict``.
-        folder: its folder, from the ``--out`` of the gate; empty if it has none.
+        folder: its folder, relative to the ``--out`` of the gate; empty if it has none.
     """
 
     name: str
@@ -36,7 +36,7 @@ class GateResult(msgspec.Struct):
         code: the exit code.
         headline: the first line of its screen.
         tested: its workloads, its cluster and its releases.
-        limits: those of the gate file.
+        limits: the limits of the gate file.
     """
 
     file: str

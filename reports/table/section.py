@@ -15,7 +15,7 @@ from quorumquake.harness.records.table.selects import KIND_WORDS, TABLE
 
 _TEMPLATE: Final = """\
 {{ parts.table(["what", "times"], rows) }}
-{% for each in notes %}<p>{{ each }}</p>{% endfor %}
+{% for note in notes %}<p>{{ note }}</p>{% endfor %}
 <p class="caption">A select has an answer for each region and page. The stores count the requests that their engine \
 served, also those that then met a lock.</p>"""
 
@@ -28,8 +28,8 @@ class Selects(NamedTuple):
 
     @staticmethod
     def of(results: Results) -> Selects | None:
-        """Return those of a run; None unless it is one of ``table``."""
-        if not any(each.checker == TABLE for each in results.verdicts):
+        """Return the selects of a run; None unless its workload is ``table``."""
+        if not any(verdict.checker == TABLE for verdict in results.verdicts):
             return None
         by_engine = results.reach.counts.get(ENGINE_READS) if results.reach else 0
         return Selects(msgspec.convert(results.details_of(TABLE), Tally), by_engine or 0)
@@ -50,7 +50,7 @@ class Selects(NamedTuple):
 
 
 def table_sections(results: Results) -> list[Section]:
-    """Return the section on the selects; none unless the run is one of ``table``."""
+    """Return the section on the selects; none unless the workload is ``table``."""
     if (selects := Selects.of(results)) is None:
         return []
     tally = selects.tally

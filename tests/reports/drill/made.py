@@ -45,8 +45,8 @@ def row(failure: str = "store-dies", down: Down | None = NO_OUTAGE, **changes: A
 
 def table(*rows: Row, **changes: Any) -> Table:
     """Return a table whose audit has found the losses of its rows."""
-    losses = [each.lost for each in rows if each.lost]
-    lost = Transfers(sum(each.count for each in losses), sum(each.money for each in losses))
+    losses = [row.lost for row in rows if row.lost]
+    lost = Transfers(sum(loss.count for loss in losses), sum(loss.money for loss in losses))
     fields: dict[str, Any] = {"baseline": Service(3000, 0, 0, 0.004, 0.0112), "lost": lost}
     return Table(100, list(rows), accounts=1000, regions=9, all_regions=20, **fields | changes)
 
@@ -78,8 +78,8 @@ def every_state(shift: float = 0.0) -> Table:
 def result(tables: Sequence[Table | None], code: ExitCode = ExitCode.VALID, **changes: Any) -> DrillResult:
     """Return the result of a drill with a repeat for each table."""
     repeats = [
-        Repeat(seed, f"runs/{seed}", ExitCode.VALID, "valid", "No anomaly found", table=each)
-        for seed, each in enumerate(tables, 1)
+        Repeat(seed, f"runs/{seed}", ExitCode.VALID, "valid", "No anomaly found", table=table)
+        for seed, table in enumerate(tables, 1)
     ]
     fields: dict[str, Any] = {
         "headline": "The drill has ended",

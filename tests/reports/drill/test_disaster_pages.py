@@ -60,7 +60,7 @@ def reported(name, base):
     run.check()
     for folder in (run.folder, base):
         printed("report", folder)
-    run.page, run.index = ((each).read_text() for each in (run.folder / "report.html", base / "index.html"))
+    run.page, run.index = ((path).read_text() for path in (run.folder / "report.html", base / "index.html"))
     return run
 
 

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.xdist_group("chromium")
 
 A4 = {"width": 688, "height": 1017}  # in pixels, within the margins
 TOO_WIDE = """() => [document.documentElement, ...document.querySelectorAll('.drill > * > tr > *')]
-    .filter(each => each.scrollWidth > each.clientWidth + 1).map(each => each.innerText.slice(0, 40))"""
+    .filter(element => element.scrollWidth > element.clientWidth + 1).map(element => element.innerText.slice(0, 40))"""
 
 
 def test_a_row_opens_and_the_table_fits_a_phone_and_a_sheet(tmp_path):
@@ -24,7 +24,7 @@ def test_a_row_opens_and_the_table_fits_a_phone_and_a_sheet(tmp_path):
         page.locator(".drill summary", has_text="A store dies").click()
         assert plots.count() == 1
         assert page.locator("code:visible", has_text="raft-election-timeout").count() == 1
-        ids = page.evaluate("[...document.querySelectorAll('[id]')].map(each => each.id)")
+        ids = page.evaluate("[...document.querySelectorAll('[id]')].map(element => element.id)")
         assert len(ids) == len(set(ids))
 
         page.set_viewport_size({"width": 360, "height": 740})

@@ -76,14 +76,14 @@ def test_what_a_time_claims_contains_its_bounds(least_ms, width_ms):
     unit = rest[0] if rest else 0.1 if "." in text else 1
     low, high = (0, first) if text.startswith("<") else (first - unit, first + unit)
     assert low - 1e-6 <= least <= most <= high + 1e-6
-    exact = [float(each) for each in re.findall(r"[\d.]+", bounds(least, most))]
+    exact = [float(number) for number in re.findall(r"[\d.]+", bounds(least, most))]
     assert most <= exact[-1]
     assert len(exact) == 1 or exact[0] <= least
 
 
 def test_a_small_figure_is_not_rounded_to_nothing_nor_a_large_share_to_all():
-    assert [share(each) for each in (0, 0.0001, 0.123, 0.999, 1)] == ["0 %", "< 0.1 %", "12 %", "> 99 %", "100 %"]
-    assert [latency(each) for each in (0.00001, 0.0084, 0.9999, 12.4)] == ["0.1 ms", "8.4 ms", "1.0 s", "12 s"]
+    assert [share(value) for value in (0, 0.0001, 0.123, 0.999, 1)] == ["0 %", "< 0.1 %", "12 %", "> 99 %", "100 %"]
+    assert [latency(value) for value in (0.00001, 0.0084, 0.9999, 12.4)] == ["0.1 ms", "8.4 ms", "1.0 s", "12 s"]
 
 
 def test_the_screen_has_every_state_of_a_row():
@@ -166,7 +166,7 @@ def test_the_report_of_a_run_has_the_table_only_if_it_was_a_drill():
 
 def test_a_comparison_shows_both_sides_and_the_judgement(tmp_path):
     def side(down: float, tick: str):
-        runs = [table(row(down=failover(down + each / 2))) for each in range(8)]
+        runs = [table(row(down=failover(down + number / 2))) for number in range(8)]
         return result(runs, settings={"--tick-ms": tick})
 
     comparison = comparison_of(side(6, "500"), side(14, "1000"), ("a", "b"))
@@ -185,7 +185,7 @@ def test_no_text_of_a_record_becomes_markup_or_a_command(tmp_path):
     tables = {"facts": {HOSTILE: HOSTILE}, "settings": {HOSTILE: HOSTILE}}
     limits = [LimitOutcome(HOSTILE, "down", "broken", HOSTILE)]
     drill = result([rows, rows], ExitCode.ANOMALY, limits=limits, **texts, **tables)
-    runs = [msgspec.structs.replace(each, folder="javascript:x", verdict=HOSTILE) for each in drill.repeats]
+    runs = [msgspec.structs.replace(repeat, folder="javascript:x", verdict=HOSTILE) for repeat in drill.repeats]
     drill = msgspec.structs.replace(drill, repeats=runs)
     comparison = comparison_of(drill, result([rows]), (HOSTILE, HOSTILE))
     write_comparison_page(comparison, tmp_path / "page.html")
