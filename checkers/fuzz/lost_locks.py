@@ -22,14 +22,14 @@ class LostLock(NamedTuple):
 
 
 def find_lost_lock(trace: Trace) -> LostLock | None:
-    """Return a lock that no request can have removed, and that did not keep another transaction's write out."""
+    """Return a lock whose key another transaction committed, although no request can have removed the lock."""
     rows = [row for row in trace.rows() if row[2].status == "ok"]
     for number, commit, outcome in rows:
         own = [step for _, step, _ in rows if step.txn == commit.txn and step.mode != UNDONE]
         # A commit may only check a key that its transaction has deleted.
         written = {step.keys for step in own if step.call in ("put", "insert")}
         written -= {step.keys for step in own if step.call == "delete"}
-        for held in (each for each in outcome.held if each.key in written and each.txn != commit.txn):
+        for held in (lock for lock in outcome.held if lock.key in written and lock.txn != commit.txn):
             for other, step, locked in rows:
                 if step.txn == held.txn and held.key in locked.locked and locked.ended < outcome.began:
                     return LostLock(held.key, other, number)

@@ -26,7 +26,7 @@ class ProgramTxn:
     id: int
     start_ts: int
     writes: dict[str, str] = field(default_factory=dict)
-    since: dict[str, int] = field(default_factory=dict)  # from when on nobody else may write each key
+    since: dict[str, int] = field(default_factory=dict)  # by key: after this timestamp, another commit conflicts
     inserts: set[str] = field(default_factory=set)
     number: int = 0  # of the step that commits it
     commit: StepOutcome | None = None

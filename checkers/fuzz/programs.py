@@ -66,9 +66,9 @@ class Violation(msgspec.Struct, frozen=True):
         steps: the numbers of the steps that show it; the first is the call that broke the rule. A crash has none.
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
-        about: what else two violations of single requests must share to be one: a build, a change or a cause.
+        about: for single requests, a build, a change or a cause. Violations that differ in it are separate findings.
         lacks_prewrite: whether the change feed sent a commit without its prewrite. That is also a wrong write.
-        facts: those of a crash, or the kind of a hang; otherwise unset.
+        facts: the facts of a crash, or the kind of a hang; otherwise unset.
     """
 
     rule: str
@@ -86,12 +86,12 @@ class Violation(msgspec.Struct, frozen=True):
 
     @property
     def likeness(self) -> tuple[str, bool, str]:
-        """What stays the same while its program shrinks."""
+        """The key by which violations count as equal. Shrinking a program must not change it."""
         return WRONG_WRITE if self.lacks_prewrite else self.rule, self.by_library, self.about
 
     @property
     def needs_repeats(self) -> bool:
-        """Whether a slow machine can cause it, so that only its repetition proves it."""
+        """Whether a slow machine can be the cause, so that the violation counts only if it repeats."""
         return self.rule in (STUCK, FEED_STALLED)
 
     def anomaly_in(self, trace: Trace) -> str:
@@ -146,7 +146,7 @@ def _cause(
 
     Otherwise return the first violation that such commits do not explain.
     """
-    seen = {(each.key, each.value) for each in reads if each.own is None and each.value != ABSENT}
+    seen = {(read.key, read.value) for read in reads if read.own is None and read.value != ABSENT}
     failed = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "fail"]
     # Only its requests or its values point at a failed commit: an absent key does not say who has deleted it.
     failed = [txn for txn in failed if (txn.commit and txn.commit.committed) or seen & txn.writes.items()]
@@ -155,13 +155,13 @@ def _cause(
             by_library = all(txn.commit and txn.commit.committed for txn in doubted)
             # If client-go rolls back what its requests have committed, each write may show and vanish again.
             shown = {pair for txn in doubted for pair in txn.writes.items() if by_library}
-            others = [each for each in reads if (each.key, each.value) not in shown]
+            others = [read for read in reads if (read.key, read.value) not in shown]
             left = _least_violations(trace, txns, others, doubted)
             if not left:
                 why = f"The commit of step {doubted[0].number} failed with a definite error, but step"
                 why += f" {found[0].steps[0]} shows that it took effect."
                 return Violation("false-failure", (doubted[0].number, found[0].steps[0]), why, by_library)
-            if {each.steps[0] for each in left} < {each.steps[0] for each in found}:
+            if {violation.steps[0] for violation in left} < {violation.steps[0] for violation in found}:
                 found = left  # a second bug: what a false failure explains must not get another name
     return found[0]
 
@@ -223,7 +223,7 @@ def _choices(unknown: Sequence[ProgramTxn], outcomes: Sequence[StepOutcome]) -> 
     """
     taken = [(ts, outcome.ended) for outcome in outcomes for ts in (outcome.ts, outcome.start_ts)]
     least = {txn.id: max(ts for ts, at in taken if txn.commit and at <= txn.commit.began) for txn in unknown}
-    stamps = sorted({ts for ts, _ in taken if any(ts >= each for each in least.values())})
+    stamps = sorted({ts for ts, _ in taken if any(ts >= bound for bound in least.values())})
     for size in range(len(unknown) + 1):
         for order in itertools.permutations(unknown, size):
             for after in itertools.combinations_with_replacement(stamps, size):
@@ -250,17 +250,21 @@ def _judge_read(read: ReturnedValue, versions: Sequence[_ModelVersion]) -> Viola
     outcome = read.outcome
     if read.own is not None:
         return None if read.value == read.own else _wrong(read, "internal", "although its transaction wrote otherwise")
-    possible = [each for each in versions if not each.txn or (each.txn.commit or outcome).began < outcome.ended]
-    if read.value not in (ABSENT, OLD) and all(each.value != read.value for each in possible):
+    possible = [
+        version for version in versions if not version.txn or (version.txn.commit or outcome).began < outcome.ended
+    ]
+    if read.value not in (ABSENT, OLD) and all(version.value != read.value for version in possible):
         return _wrong(read, "uncommitted-read", "which no transaction had committed")
     if step.mode.startswith("read-committed") or (step.mode == "highest" and step.call != "get"):
         return None
     if step.mode == "highest":
-        *_, newest = (each for each in versions if not each.txn or _acknowledged(each.txn, before=outcome.began))
+        *_, newest = (
+            version for version in versions if not version.txn or _acknowledged(version.txn, before=outcome.began)
+        )
     else:
-        *_, newest = (each for each in versions if each.time <= (outcome.ts, 0))
+        *_, newest = (version for version in versions if version.time <= (outcome.ts, 0))
     if step.mode == "highest" or step.call in LOCKS:
-        right = [each.value for each in possible if each.time >= newest.time]
+        right = [version.value for version in possible if version.time >= newest.time]
         rule = "outdated-answer"
         why = f"although that key had {newest}"
     else:
@@ -292,7 +296,7 @@ def _judge_commit(txn: ProgramTxn, time: Time, versions: Mapping[str, Sequence[_
     for key in sorted(txn.inserts):
         if key in txn.writes or _acknowledged(txn):
             until = time if key in txn.writes else (txn.start_ts, 0)
-            *_, before = (each for each in versions[key] if each.txn is not txn and each.time <= until)
+            *_, before = (version for version in versions[key] if version.txn is not txn and version.time <= until)
             if before.value != ABSENT:
                 why = f"Step {txn.number} committed an insert of {key}, although that key had {before}."
                 yield Violation("duplicate-insert", (txn.number,), why)

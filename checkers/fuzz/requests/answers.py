@@ -37,16 +37,16 @@ def judge_answers(history: History) -> Iterator[Violation]:
     for place, (step, sent) in enumerate(state.replay()):
         faults = [*false_errors(state, sent)]
         if sent.call in READS and "error" not in sent.answer:
-            faults += _read(state, place, sent)
+            faults += _judge_read(state, place, sent)
         elif sent.call == "KvPessimisticLock" and not sent.answer.get("errors"):
-            faults += _lock(history, sent)
+            faults += _judge_lock(history, sent)
         elif sent.call == "KvBufferBatchGet":
-            faults += _buffer(state, sent)
+            faults += _judge_buffer_read(state, sent)
         faults += [*missed_obstacles(state, sent), *wrong_locks(state, sent)]
         yield from (Violation(rule, (step,), words) for rule, words in faults)
 
 
-def _read(state: State, place: int, sent: Sent) -> Iterator[Fault]:
+def _judge_read(state: State, place: int, sent: Sent) -> Iterator[Fault]:
     history, request, ts = state.history, sent.request, sent.request["version"]
     pairs = [sent.answer | {"key": request["key"]}] if sent.call == "KvGet" else sent.answer.get("pairs", [])
     if any("conflict" in pair.get("error", {}) for pair in pairs):
@@ -63,15 +63,17 @@ def _read(state: State, place: int, sent: Sent) -> Iterator[Fault]:
     for key in asked:
         if "error" in (pair := returned.get(key, {})):
             continue
-        yield from _passed_newer(state, place, sent, key)
+        yield from _missed_newer_commit(state, place, sent, key)
         value = _EXISTS if is_key_only and pair else pair.get("value", ABSENT)
-        allowed = _allowed(state, place, sent, key)
-        if value not in {_EXISTS if is_key_only and each else each for each in allowed}:
-            is_committed = not value or is_key_only or value in (each.value for each in history.versions(key))
+        allowed = _allowed_values(state, place, sent, key)
+        if value not in {_EXISTS if is_key_only and allowed_value else allowed_value for allowed_value in allowed}:
+            is_committed = not value or is_key_only or value in (version.value for version in history.versions(key))
             rule = "uncommitted-read" if not is_committed else "outdated-answer" if ts == HIGHEST else "wrong-snapshot"
             when = "the highest timestamp" if ts == HIGHEST else ts
             yield rule, f"The read at {when} returned {shown(value)} for {key}, and not {shown(allowed[-1])}."
-        elif (named := pair.get("commit_ts")) and (named, value) not in (each[:2] for each in history.versions(key)):
+        elif (named := pair.get("commit_ts")) and (named, value) not in (
+            version[:2] for version in history.versions(key)
+        ):
             yield "wrong-snapshot", f"The read says that {value} was committed at {named}."
         elif value and request.get("need_commit_ts") and not named:
             yield "wrong-snapshot", f"The read had to say when {value} was committed."
@@ -79,21 +81,21 @@ def _read(state: State, place: int, sent: Sent) -> Iterator[Fault]:
             yield "wrong-snapshot", f"The read returned {shown(value)} for {key}, and its not_found says the opposite."
 
 
-def _passed_newer(state: State, place: int, sent: Sent, key: str) -> Iterator[Fault]:
-    """Judge a read that TiDB sends at an old timestamp, and trusts to fail if its key has changed since."""
+def _missed_newer_commit(state: State, place: int, sent: Sent, key: str) -> Iterator[Fault]:
+    """Judge a read with ``RCCheckTS``: TiDB sends it at an old timestamp, and it must fail if its key has changed."""
     if sent.request.get("context", {}).get("isolation_level") != "RCCheckTS":
         return
     ts = sent.request["version"]
     known = (*_acknowledged(state.history, place, sent, key), state.version_at(key))
-    if newer := [each.ts for each in known if each.ts > ts and each.start not in state.flashbacks]:
+    if newer := [version.ts for version in known if version.ts > ts and version.start not in state.flashbacks]:
         yield "outdated-answer", f"The read at {ts} had to fail, because {key} had a newer commit at {newer[0]}."
 
 
 def _acknowledged(history: History, place: int, sent: Sent, key: str) -> list[Version]:
     """Return the versions that were acknowledged before a read, unless the read passes their locks."""
-    told = {start_of(each.request) for _, each in history.exchanges[:place] if each.told}
+    told = {start_of(earlier.request) for _, earlier in history.exchanges[:place] if earlier.told}
     passed = sent.request.get("context", {}).get("resolved_locks", ())
-    return [each for each in history.versions(key) if each.start in told and each.start not in passed]
+    return [version for version in history.versions(key) if version.start in told and version.start not in passed]
 
 
 def _key_in(pair: Message) -> str:
@@ -116,20 +118,20 @@ def _keys_asked(history: History, sent: Sent, returned: list[str]) -> list[str]:
     return keys[: keys.index(within[-1]) + 1] if len(within) == request["limit"] else keys
 
 
-def _allowed(state: State, place: int, sent: Sent, key: str) -> list[str]:
+def _allowed_values(state: State, place: int, sent: Sent, key: str) -> list[str]:
     """Return the values that a read may return for a key, the newest last."""
     history, context, ts = state.history, sent.request.get("context", {}), sent.request["version"]
     recorded = state.version_at(key, ts)
     if context.get("isolation_level") == "RC":  # it passes the locks of transactions that have committed
-        return [recorded.value, *(each.value for each in history.versions(key) if recorded.ts < each.ts <= ts)]
+        return [recorded.value, *(version.value for version in history.versions(key) if recorded.ts < version.ts <= ts)]
     if ts != HIGHEST:
         return [history.version_at(key, ts).value]
-    oldest = max(each.ts for each in (recorded, *_acknowledged(history, place, sent, key)))
-    newer = [each.value for each in history.versions(key) if oldest < each.ts <= sent.clock + 1]
+    oldest = max(version.ts for version in (recorded, *_acknowledged(history, place, sent, key)))
+    newer = [version.value for version in history.versions(key) if oldest < version.ts <= sent.clock + 1]
     return [history.version_at(key, oldest).value, *newer]
 
 
-def _lock(history: History, sent: Sent) -> Iterator[Fault]:
+def _judge_lock(history: History, sent: Sent) -> Iterator[Fault]:
     request, answer = sent.request, sent.answer
     for index, mutation in enumerate(request["mutations"]):
         result = _item(answer, "results", index, {})
@@ -157,7 +159,7 @@ def _item(answer: Message, name: str, index: int, otherwise: T) -> T:
     return items[index] if index < len(items) else otherwise
 
 
-def _buffer(state: State, sent: Sent) -> Iterator[Fault]:
+def _judge_buffer_read(state: State, sent: Sent) -> Iterator[Fault]:
     """Judge the values of a transaction's own flushes. A key that others have rolled back is missing."""
     locks = {key: state.prewritten(key, sent.request["version"]) for key in sent.request["keys"]}
     flushed = {key: lock.mutation.get("value", ABSENT) for key, lock in locks.items() if lock}

@@ -1,7 +1,7 @@
 """The promise ``wrong-error``: each error has a cause in the requests before it.
 
-The lock, the record or the value that an error names exists at that moment, and is in the way. The texts of errors
-differ between releases, so an error that has only a text needs one of the causes for which TiKV gives such an error.
+The lock, the record or the value that an error names exists at that moment, and blocks the request. The texts of
+errors differ between releases, so an error that has only a text is right if any of its possible causes holds.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ def false_errors(state: State, sent: Sent) -> Iterator[Fault]:
 
 
 def _unless(has_cause: object) -> str:
+    """Return a complaint unless the error has a cause. Like all helpers below, return "" for a justified error."""
     return "" if has_cause else _NO_CAUSE
 
 
@@ -55,23 +56,23 @@ def _is_asked(request: Message, key: str) -> bool:
     return key in (
         request.get("key"),
         *request.get("keys", ()),
-        *(each["key"] for each in request.get("mutations", ())),
+        *(mutation["key"] for mutation in request.get("mutations", ())),
     )
 
 
 def _why_not_in_way(sent: Sent, lock: Message) -> str:
-    """``locks.py`` judges whether the lock exists."""
+    """Return why the named lock cannot block the request, or "". ``locks.py`` judges whether the lock exists."""
     key, start = lock.get("key", ""), start_of(sent.request)
     if not _is_asked(sent.request, key):
         return f"The store named a lock on {key}, which is no key of the request."
-    is_sharing = any(each.get("op") in SHARING for each in sent.request.get("mutations", ()))
+    is_sharing = any(mutation.get("op") in SHARING for mutation in sent.request.get("mutations", ()))
     is_own = lock.get("lock_version") == start and not is_sharing
     return f"The store refused transaction {start} because of its own lock on {key}." if is_own else ""
 
 
 def _of_locking(state: State, sent: Sent, error: Message) -> str:
-    start, keys = start_of(sent.request), [each["key"] for each in sent.request["mutations"]]
-    named = next((each["key"] for each in error.values() if isinstance(each, dict) and "key" in each), None)
+    start, keys = start_of(sent.request), [mutation["key"] for mutation in sent.request["mutations"]]
+    named = next((detail["key"] for detail in error.values() if isinstance(detail, dict) and "key" in detail), None)
     if sent.call != "KvPessimisticLock":
         # The repeat of a commit succeeds (tikv#10522), unless a key that is only checked has a conflict.
         for key in [named] if named else keys:
@@ -86,13 +87,13 @@ def _of_locking(state: State, sent: Sent, error: Message) -> str:
 
 def _why_no_obstacle(state: State, sent: Sent, error: Message, named: str | None) -> str:
     request, start = sent.request, start_of(sent.request)
-    mutations = {each["key"]: each for each in request["mutations"]}
+    mutations = {mutation["key"]: mutation for mutation in request["mutations"]}
     if "conflict" in error:
         return _why_no_conflict(state, sent, error["conflict"])
     if named and "already_exist" in error:
         return _why_absent(state, sent, mutations[named])
     if named and "assertion_failed" in error:
-        return _why_true(state, request, mutations[named], error["assertion_failed"])
+        return _why_assertion_holds(state, request, mutations[named], error["assertion_failed"])
     if sent.call == "KvPessimisticLock":
         is_over = any(start in state.rollbacks[key] or state.prewritten(key, start) for key in mutations)
         return _unless(may_wait(request) or ("abort" in error and is_over))
@@ -103,7 +104,7 @@ def _why_no_conflict(state: State, sent: Sent, conflict: Message) -> str:
     request, start, key = sent.request, start_of(sent.request), conflict.get("key", "")
     if conflict.get("start_ts") != start:
         return f"The store named a conflict of transaction {conflict.get('start_ts', 0)} in its answer to {start}."
-    if may_wait(request):  # the store wakes a request by a conflict, whatever has become of the lock
+    if may_wait(request):  # the store wakes a waiting request with a conflict, even if the lock was rolled back
         return ""
     other, other_ts = conflict.get("conflict_ts", 0), conflict.get("conflict_commit_ts", 0)
     if (other, other_ts) not in state.possible_records(key):
@@ -125,12 +126,12 @@ def _why_absent(state: State, sent: Sent, mutation: Message) -> str:
     return "" if exists else f"The store said that {key} exists, but it was absent at {ts}."
 
 
-def _why_true(state: State, request: Message, mutation: Message, failure: Message) -> str:
+def _why_assertion_holds(state: State, request: Message, mutation: Message, failure: Message) -> str:
     key, assertion, version = mutation["key"], mutation.get("assertion"), state.version_at(mutation["key"])
     is_false = assertion == ("NotExist" if version.value else "Exist") == failure.get("assertion")
     if not is_false or "assertion_level" not in request or state.prewritten(key, start_of(request)):
         return f"The store said that an assertion on {key} failed, although the key had {shown(version.value)}."
-    # A flashback leaves a key alone that has not changed.
+    # A flashback writes no record for an unchanged key.
     named = failure.get("existing_start_ts", 0), failure.get("existing_commit_ts", 0)
     if version.value and not state.flashbacks and named != (version.start, version.ts):
         return f"The store said that {key} exists since {named[1]}, and not since {version.ts}."
@@ -144,7 +145,7 @@ def _may_have_lost_lock(state: State, request: Message, key: str) -> bool:
         return False
     if state.newest_commit(key) > request["for_update_ts"]:
         return True
-    own, index = state.certain(key, start), [each["key"] for each in request["mutations"]].index(key)
+    own, index = state.certain(key, start), [mutation["key"] for mutation in request["mutations"]].index(key)
     for constraint in request.get("for_update_ts_constraints", ()):
         is_other = not own or own.for_update_ts != constraint["expected_for_update_ts"]
         if constraint.get("index", 0) == index and start in state.holders(key) and is_other:

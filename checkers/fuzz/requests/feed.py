@@ -1,14 +1,14 @@
 """Passes the subscriptions of a program to the judge of the change feed, in ``checkers/feed/``.
 
-The records at the end of a program show all its commits. So each event is judged at once, in the step that got it. And
-nothing runs beside a request, so a program can demand more than a run:
+The records at the end of a program show all its commits. So each event is judged at once, in the step that got it. A
+program sends one request at a time, so the judge can demand more than in a run:
 
 - A commit that a store has confirmed arrives before the row of a later write.
 - A commit without its prewrite is a missing write at once, and not only at the next resolved timestamp.
-- A repeated prewrite is whole, and a prewrite has no value exactly if it is a delete.
-- Each prewrite and each rollback is one that a request has made, and the commit or the rollback of a prewrite arrives
+- A repeated prewrite has its value too, and a prewrite has no value exactly if it is a delete.
+- Each prewrite and each rollback comes from a request, and the commit or the rollback of a prewrite arrives
   before the row of a later write.
-- A resolved timestamp does not pass a lock, also if its transaction then does not commit.
+- A resolved timestamp does not pass a lock, even if its transaction then does not commit.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _AWAITED: Final = {
 
 
 def judge_stalls(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
-    """Yield the subscriptions that did not send what they owed."""
+    """Yield a violation for each subscription that did not send an awaited event in time."""
     for step, sent in exchanges:
         if sent.answer.get("stalled"):
             owed = next(name for name in _AWAITED if name in sent.request)
@@ -75,12 +75,12 @@ def judge_feed(history: History) -> Iterator[Violation]:
 
 
 class _Follower:
-    """One subscription, with a ledger of its own. ``owed`` has the writes that it must send."""
+    """One subscription, with its own ledger of commits. ``owed`` has the writes that it must send."""
 
     def __init__(self, state: State, request: Message) -> None:
         self._state = state
         self._history = history = state.history
-        self._open: set[tuple[str, int]] = set()  # the keys and transactions of the prewrites that have had no end
+        self._open: set[tuple[str, int]] = set()  # the keys and transactions of prewrites without commit or rollback
         self._found = Findings()
         self._reported = 0
         self._commits = _ledger_of(history)
@@ -96,7 +96,7 @@ class _Follower:
         ]
 
     def _may_be_filtered(self, start: int, request: Message) -> bool:
-        """Return whether the feed may leave a transaction out: one of TiCDC on request, and that of another tool."""
+        """Return whether the feed may omit a transaction: TiCDC's own with ``filter_loop``, another tool's always."""
         source = self._history.txns[start].request.get("context", {}).get("txn_source", 0)
         return source > 1 or (source == 1 and request.get("filter_loop", False))
 
@@ -141,7 +141,7 @@ class _Follower:
                 self._report(name, start, f"{words} A later row has come.")
 
     def demand_no_lock(self, resolved: int) -> None:
-        """Report each lock that a resolved timestamp above all of the program's timestamps has passed."""
+        """Report each write lock in the range, given that ``resolved`` lies above all timestamps of the program."""
         state, opened = self._state, self._source.opened
         for key, locks in state.locks.items():
             for start, lock in locks.items() if opened.start <= key < opened.end else ():
@@ -161,13 +161,13 @@ class _Follower:
                 self.demand(write, self._source.unusable[row.key, row.start_ts])
 
     def demand(self, write: Write, why: str) -> None:
-        """Report a write that has not arrived. The sentence says why it is due."""
+        """Report a write that has not arrived. ``why`` explains why the write is due."""
         if not write.deliveries:
             sentence = f"{self._source} has not sent {write}. {why}"
             self._found.report("feed-missing-write", write.start_ts, 0, sentence, write.facts)
 
     def violations(self, step: int, *, lacks_prewrite: bool = False) -> Iterator[Violation]:
-        """Yield what is new since the last call."""
+        """Yield the violations found since the last call."""
         new, self._reported = self._found.anomalies[self._reported :], len(self._found.anomalies)
         for anomaly in new:
             words = f"In step {step}, {anomaly.explanation.removeprefix(f'{anomaly.name}: ')}"
@@ -192,8 +192,8 @@ def _rows_of(event: Message) -> list[Row]:
         return []
     key, start_ts, value = event.get("key", ""), event.get("start_ts", 0), event.get("value", ABSENT)
     if kind == "commit":
-        value = ABSENT  # only that of the prewrite counts
+        value = ABSENT  # only the value of the prewrite counts
     elif (event.get("op_type") == "DELETE") != (value == ABSENT):
-        value = f"{shown(value)} in a {event.get('op_type', 'row')}"  # which no transaction writes
+        value = f"{shown(value)} in a {event.get('op_type', 'row')}"  # a wrong value, so the judge reports it
     row = Row(kind, key, start_ts, event.get("commit_ts", 0), value=value, old_value=event.get("old_value", ABSENT))
     return [Row("rollback", key, start_ts), row] if kind == "prewrite" else [row]  # it replaces an earlier prewrite

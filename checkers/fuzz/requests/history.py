@@ -55,12 +55,12 @@ class Txn:
     @property
     def commit_ts(self) -> int:
         """The timestamp of its first commit record; 0 if it has none."""
-        return min((each["commit_ts"] for records in self.records.values() for each in records), default=0)
+        return min((record["commit_ts"] for records in self.records.values() for record in records), default=0)
 
     @property
     def stored(self) -> dict[str, Message]:
         """The mutations that leave a record."""
-        return {key: each for key, each in self.mutations.items() if each.get("op") != CHECK}
+        return {key: mutation for key, mutation in self.mutations.items() if mutation.get("op") != CHECK}
 
 
 def start_of(request: Message) -> int:
@@ -70,12 +70,12 @@ def start_of(request: Message) -> int:
 
 def errors_in(answer: Message) -> list[Message]:
     """Return the errors of keys in an answer, wherever its call has them."""
-    single = (each.get("error") for each in (answer, *answer.get("pairs", ())))
-    return [*answer.get("errors", ()), *(each for each in single if isinstance(each, dict))]
+    single = (message.get("error") for message in (answer, *answer.get("pairs", ())))
+    return [*answer.get("errors", ()), *(error for error in single if isinstance(error, dict))]
 
 
 def exchanges_in(outcomes: Sequence[StepOutcome]) -> list[Exchange]:
-    """Return all requests in order. A lock that has waited stands as ``queue``, and again with its answer."""
+    """Return all requests in order. A lock request that waited appears as ``queue``, and again with its answer."""
     found: list[Exchange] = []
     queued: dict[int, Message] = {}
     for step, outcome in enumerate(outcomes, start=1):
@@ -95,7 +95,7 @@ class History:
 
     Attributes:
         end: the number of the closing step.
-        watched: the last answer on the records of each key. The further keys of a large transaction have none.
+        watched: the last ``MvccGetByKey`` answer for each key. The filler keys of a large transaction have none.
         strays: the commit records that no request has asked for, with their keys.
         protects_optimistic: False to excuse tikv#16620, by which the rollback of an optimistic primary lock can vanish.
     """
@@ -120,7 +120,7 @@ class History:
 
     def of_call(self, *calls: str) -> Iterator[Exchange]:
         """Yield the exchanges of these calls."""
-        return (each for each in self.exchanges if each.sent.call in calls)
+        return (exchange for exchange in self.exchanges if exchange.sent.call in calls)
 
     def committed(self) -> list[Txn]:
         """Return the transactions that have a commit record."""
@@ -140,7 +140,7 @@ class History:
 
     def version_at(self, key: str, ts: int) -> Version:
         """Return the newest version of a key at a timestamp."""
-        return next((each for each in reversed(self.versions(key)) if each.ts <= ts), Version(0, ABSENT, 0))
+        return next((version for version in reversed(self.versions(key)) if version.ts <= ts), Version(0, ABSENT, 0))
 
     def _read_intents(self) -> None:
         generations: dict[tuple[int, str], int] = {}
@@ -153,7 +153,7 @@ class History:
                 if request.get("generation", 0) >= generations.get((start, mutation["key"]), 0):
                     generations[start, mutation["key"]] = request.get("generation", 0)
                     txn.mutations[mutation["key"]] = mutation
-            keys = (each["key"] for each in request.get("mutations", ()))
+            keys = (mutation["key"] for mutation in request.get("mutations", ()))
             txn.actions |= dict(zip(keys, request.get("pessimistic_actions", ()), strict=False))
 
     def _read_records(self) -> None:
@@ -168,7 +168,7 @@ class History:
                 safe_point = sent.request["safe_point"]
                 continue
             key, info = sent.request["key"], sent.answer.get("info", {})
-            values = {each.get("start_ts"): each.get("value", ABSENT) for each in info.get("values", ())}
+            values = {stored.get("start_ts"): stored.get("value", ABSENT) for stored in info.get("values", ())}
             self.watched[key] = info
             kept[key] = {
                 write.get("commit_ts", 0): write | {"value": write.get("short_value") or values.get(write["start_ts"])}

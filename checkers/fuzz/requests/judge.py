@@ -35,12 +35,14 @@ def violations_in(trace: Trace) -> list[Violation]:
     if (other := broken_promise(trace.against)) and not (broken and broken.likeness == other.likeness):
         explanation = f"In {OTHER_BUILD}: {other.explanation}"
         found.append(msgspec.structs.replace(other, explanation=explanation, about=OTHER_BUILD))
-    return found or [_as_change(each) for each in compare(trace.against, trace.outcomes, trace.lacking).differences]
+    return found or [
+        _as_change(difference) for difference in compare(trace.against, trace.outcomes, trace.lacking).differences
+    ]
 
 
 def broken_promise(outcomes: Sequence[StepOutcome], *, protects_optimistic: bool = True) -> Violation | None:
     """Return the first promise that the answers of one build break."""
-    if outcomes[-1].status != "ok":  # without the last records, nobody knows which transactions have committed
+    if outcomes[-1].status != "ok":  # without the last records, it is unknown which transactions committed
         return next(itertools.chain(judge_stalls(exchanges_in(outcomes)), _why_stopped(outcomes)), None)
     history = History(outcomes, protects_optimistic=protects_optimistic)
     judges = (judge_records, judge_transactions, judge_answers, judge_feed)
@@ -49,7 +51,7 @@ def broken_promise(outcomes: Sequence[StepOutcome], *, protects_optimistic: bool
 
 def _why_stopped(outcomes: Sequence[StepOutcome]) -> Iterator[Violation]:
     """Yield a violation if TiKV is to blame for the early end of a program."""
-    step, outcome = next((step, each) for step, each in enumerate(outcomes, start=1) if each.status == "info")
+    step, outcome = next((step, outcome) for step, outcome in enumerate(outcomes, start=1) if outcome.status == "info")
     if not outcome.sent:
         return
     last = outcome.sent[-1]
@@ -59,7 +61,7 @@ def _why_stopped(outcomes: Sequence[StepOutcome]) -> Iterator[Violation]:
     elif "Flashback" in last.call:
         yield Violation("wrong-error", (step,), f"The flashback failed: {printable(last.answer['error'], _SHOWN)}")
     # Shared locks on each other's primary keys hide the status of both (docs/findings/shared-lock-hides-commit.md).
-    elif last.call == "KvScanLock" and not any(map(_is_hidden, (each.answer for each in outcome.sent))):
+    elif last.call == "KvScanLock" and not any(map(_is_hidden, (sent.answer for sent in outcome.sent))):
         words = "A lock stays, although the garbage collection has resolved it by force several times."
         yield Violation("lock-stays", (step,), words)
 
@@ -70,7 +72,7 @@ def _is_hidden(answer: dict[str, Any]) -> bool:
 
 
 def _as_change(difference: Difference) -> Violation:
-    old, new = (_in_words(each) for each in (difference.old, difference.new))
+    old, new = (_in_words(value) for value in (difference.old, difference.new))
     words = (
         f"In the answer to {difference.call}, {difference.path} is {old} in {OTHER_BUILD}, and {new} in the tested"
         " build. Both keep the promises in this program."

@@ -1,10 +1,10 @@
-"""The promises about answers that show locks and records: these are what the earlier requests have left.
+"""The promises about answers that show locks and records: they must show what the earlier requests have left.
 
 =====================  ==========================================================================================
 anomaly                promise
 =====================  ==========================================================================================
 ``wrong-lock``         A lock that the store shows exists, with the fields of its request. A scan of locks and a
-                       question for a status miss none. A lock expires exactly after its lifetime.
+                       status request miss no lock. A lock expires exactly after its lifetime.
 ``wrong-record``       A key has each commit and each deciding rollback, and no record or value without an owner.
 =====================  ==========================================================================================
 """
@@ -22,37 +22,41 @@ _EXPIRING: Final = ("TTLExpireRollback", "TTLExpirePessimisticRollback")
 
 
 def wrong_locks(state: State, sent: Sent) -> Iterator[Fault]:
-    """Yield what an answer says wrongly about locks and records."""
+    """Yield the false statements of an answer about locks and records."""
     request, answer = sent.request, sent.answer
     errors = errors_in(answer)
-    named = (each.get("locked") or each.get("primary_mismatch", {}).get("lock_info") for each in errors)
-    sentences = [words for info in _single([*named, *answer.get("locks", ())]) for words in _shown(state, sent, info)]
+    named = (error.get("locked") or error.get("primary_mismatch", {}).get("lock_info") for error in errors)
+    sentences = [
+        words
+        for info in _single_locks([*named, *answer.get("locks", ())])
+        for words in _judge_shown_lock(state, sent, info)
+    ]
     if not errors and sent.call in _JUDGES:
         sentences += _JUDGES[sent.call](state, request, answer)
     yield from (("wrong-lock", words) for words in sentences)
     key = request.get("key") or answer.get("key", "?")
     if sent.call.startswith("MvccGet") and not key.startswith("?"):  # else it is a key of another program
-        yield from _lock_record(state, key, answer.get("info", {}).get("lock", {}).get("start_ts"))
-        yield from _records(state, key, answer.get("info", {}), request.get("start_ts", 0))
+        yield from _judge_lock_record(state, key, answer.get("info", {}).get("lock", {}).get("start_ts"))
+        yield from _judge_records(state, key, answer.get("info", {}), request.get("start_ts", 0))
 
 
-def _single(infos: list[Message | None]) -> list[Message]:
-    return [each for info in infos if info for each in info.get("shared_lock_infos") or [info]]
+def _single_locks(infos: list[Message | None]) -> list[Message]:
+    return [lock for info in infos if info for lock in info.get("shared_lock_infos") or [info]]
 
 
-def _shown(state: State, sent: Sent, info: Message) -> Iterator[str]:
+def _judge_shown_lock(state: State, sent: Sent, info: Message) -> Iterator[str]:
     key, owner = info.get("key", ""), info.get("lock_version", 0)
     if may_wait(sent.request):  # the lock may have gone since
-        asked = (each.request for _, each in state.history.exchanges if start_of(each.request) == owner)
-        if not any(mutation["key"] == key for each in asked for mutation in each.get("mutations", ())):
+        asked = (earlier.request for _, earlier in state.history.exchanges if start_of(earlier.request) == owner)
+        if not any(mutation["key"] == key for request in asked for mutation in request.get("mutations", ())):
             yield f"The store named a lock of transaction {owner} on {key}, which never asked for one."
         return
-    # A pessimistic prewrite is told that it may remove the lock at once.
+    # By a lock without a lifetime, the store lets a pessimistic prewrite remove that lock at once.
     is_forced = sent.call == "KvPrewrite" and "for_update_ts" in sent.request and "lock_ttl" not in info
-    yield from _compared(state, key, owner, info | ({"lock_ttl": HIGHEST} if is_forced else {}))
+    yield from _compare_lock(state, key, owner, info | ({"lock_ttl": HIGHEST} if is_forced else {}))
 
 
-def _compared(state: State, key: str, owner: int, info: Message) -> Iterator[str]:
+def _compare_lock(state: State, key: str, owner: int, info: Message) -> Iterator[str]:
     about, lock = f"The store showed a lock of transaction {owner} on {key}", state.certain(key, owner)
     if owner not in state.holders(key):
         yield f"{about}, which had none."
@@ -79,8 +83,8 @@ def _exact_fields(key: str, lock: Lock) -> dict[str, tuple[object, object]]:
     return fields
 
 
-def _scan(state: State, request: Message, answer: Message) -> Iterator[str]:
-    found = [(each.get("key", ""), each.get("lock_version", 0)) for each in _single(answer.get("locks", []))]
+def _judge_scan(state: State, request: Message, answer: Message) -> Iterator[str]:
+    found = [(lock.get("key", ""), lock.get("lock_version", 0)) for lock in _single_locks(answer.get("locks", []))]
     keys, low, high = [key for key, _ in found], request["start_key"], request["end_key"]
     highest = request.get("max_version", 0)  # a scan below the first transaction asks for 0, which a request omits
     is_inside = all(low <= key < high for key in keys) and len(set(found)) == len(found)
@@ -97,12 +101,12 @@ def _scan(state: State, request: Message, answer: Message) -> Iterator[str]:
                 yield f"The scan of locks missed that of transaction {owner} on {key}."
 
 
-def _status(state: State, request: Message, answer: Message) -> Iterator[str]:
+def _judge_status(state: State, request: Message, answer: Message) -> Iterator[str]:
     key, start, action = request["primary_key"], request["lock_ts"], answer.get("action")
     lock, about = state.certain(key, start), f"The status of transaction {start} on {key}"
     if answer.get("lock_ttl"):
-        yield from _compared(state, key, start, answer.get("lock_info", {}) | {"lock_ttl": answer["lock_ttl"]})
-        yield from _alive(request, answer, about)
+        yield from _compare_lock(state, key, start, answer.get("lock_info", {}) | {"lock_ttl": answer["lock_ttl"]})
+        yield from _judge_live_lock(request, answer, about)
     elif action in _EXPIRING:
         if start not in state.holders(key):
             yield f"{about} says that a lock has expired, but there was none."
@@ -118,7 +122,7 @@ def _status(state: State, request: Message, answer: Message) -> Iterator[str]:
         yield f"{about} does not fit the records that the requests have left there."
 
 
-def _alive(request: Message, answer: Message, about: str) -> Iterator[str]:
+def _judge_live_lock(request: Message, answer: Message, about: str) -> Iterator[str]:
     info, caller = answer.get("lock_info", {}), request.get("caller_start_ts", 0)
     is_left_alone = info.get("use_async_commit", False) and not request.get("force_sync_commit")
     if info.get("primary_lock") != request["primary_key"]:
@@ -146,16 +150,16 @@ def _fits_records(state: State, request: Message, answer: Message) -> bool:
     return action == expected and "rollback_if_not_exist" in request and (key, start) not in state.protected
 
 
-def _secondaries(state: State, request: Message, answer: Message) -> Iterator[str]:
+def _judge_secondaries(state: State, request: Message, answer: Message) -> Iterator[str]:
     keys, start = request["keys"], request["start_version"]
     if all(state.prewritten(key, start) for key in keys):
-        if sorted(each.get("key", "") for each in answer.get("locks", ())) != sorted(keys):
+        if sorted(lock.get("key", "") for lock in answer.get("locks", ())) != sorted(keys):
             yield f"The store did not show the locks of transaction {start} on each of {', '.join(keys)}."
     elif len(answer.get("locks", ())) == len(keys):
         yield f"The store showed all secondary locks of transaction {start}, although one is not prewritten."
 
 
-def _heartbeat(state: State, request: Message, answer: Message) -> Iterator[str]:
+def _judge_heartbeat(state: State, request: Message, answer: Message) -> Iterator[str]:
     key, start = request["primary_lock"], request["start_version"]
     lock = state.certain(key, start)
     if start not in state.holders(key):
@@ -164,7 +168,7 @@ def _heartbeat(state: State, request: Message, answer: Message) -> Iterator[str]
         yield f"The heartbeat left the lock of transaction {start} a lifetime of {ttl} ms, and not {least} ms."
 
 
-def _lock_record(state: State, key: str, owner: int | None) -> Iterator[Fault]:
+def _judge_lock_record(state: State, key: str, owner: int | None) -> Iterator[Fault]:
     if owner and owner not in state.holders(key):
         yield "wrong-lock", f"The store showed a lock of transaction {owner} on {key}, which had none."
     for start in state.locks[key]:
@@ -172,9 +176,9 @@ def _lock_record(state: State, key: str, owner: int | None) -> Iterator[Fault]:
             yield "wrong-lock", f"The records of {key} lack the lock of transaction {start}."
 
 
-def _records(state: State, key: str, info: Message, asked: int) -> Iterator[Fault]:
-    """Judge the records of a key. ``MvccGetByStartTs`` shows none that is newer than the one of ``asked``."""
-    writes = {(each.get("start_ts", 0), each.get("commit_ts", 0)) for each in info.get("writes", ())}
+def _judge_records(state: State, key: str, info: Message, asked: int) -> Iterator[Fault]:
+    """Judge the records of a key. ``MvccGetByStartTs`` omits the records after that of the transaction ``asked``."""
+    writes = {(write.get("start_ts", 0), write.get("commit_ts", 0)) for write in info.get("writes", ())}
     newest = state.commits[key].get(asked, asked) or HIGHEST
     for start, ts in sorted(writes - state.possible_records(key)):
         yield "wrong-record", f"{key} has a record of transaction {start} at {ts}, which no request had left by then."
@@ -184,7 +188,7 @@ def _records(state: State, key: str, info: Message, asked: int) -> Iterator[Faul
     for start in sorted(state.rollbacks[key] - {ts for _, ts in writes}):
         if state.safe_point < start <= newest and (key, start) in state.protected:
             yield "wrong-record", f"{key} lacks the rollback that has decided transaction {start}."
-    for start in (each.get("start_ts", 0) for each in info.get("values", ())):
+    for start in (value.get("start_ts", 0) for value in info.get("values", ())):
         txn = state.history.txns.get(start)
         is_owned = start in (*state.locks[key], *state.commits[key], *state.flashbacks)
         # A later flush leaves the long value of an earlier one, and so does a rollback that writes no record.
@@ -193,8 +197,8 @@ def _records(state: State, key: str, info: Message, asked: int) -> Iterator[Faul
 
 
 _JUDGES: Final = {
-    "KvScanLock": _scan,
-    "KvCheckTxnStatus": _status,
-    "KvCheckSecondaryLocks": _secondaries,
-    "KvTxnHeartBeat": _heartbeat,
+    "KvScanLock": _judge_scan,
+    "KvCheckTxnStatus": _judge_status,
+    "KvCheckSecondaryLocks": _judge_secondaries,
+    "KvTxnHeartBeat": _judge_heartbeat,
 }

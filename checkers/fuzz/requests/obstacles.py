@@ -3,9 +3,9 @@
 =====================  ==========================================================================================
 anomaly                promise
 =====================  ==========================================================================================
-``missed-conflict``    A transaction gets no lock beside that of another one, or over a commit that it has not seen.
-``wrong-outcome``      A rollback that has decided a transaction keeps it from that key. A commit needs its lock, and
-                       no rollback succeeds after it.
+``missed-conflict``    A transaction cannot lock a key that another has locked, or that has a commit it has not seen.
+``wrong-outcome``      After a deciding rollback, the transaction cannot lock that key again. A commit needs its lock,
+                       and no rollback succeeds after a commit.
 ``wrong-timestamp``    No commit lies below the ``min_commit_ts`` of its lock.
 ``duplicate-insert``   A prewrite does not insert or check a key that exists.
 =====================  ==========================================================================================
@@ -27,7 +27,9 @@ def missed_obstacles(state: State, sent: Sent) -> Iterator[Fault]:
         return
     if sent.call in LOCKING:
         mutations = request["mutations"]
-        if sent.call == "KvPessimisticLock" or not any(start in state.commits[each["key"]] for each in mutations):
+        if sent.call == "KvPessimisticLock" or not any(
+            start in state.commits[mutation["key"]] for mutation in mutations
+        ):
             for mutation in mutations:
                 yield from _of_lock(state, sent, mutation)
     elif sent.call in ("KvCommit", "KvBatchRollback", "KvResolveLock"):

@@ -20,14 +20,14 @@ Table = dict[str, tuple[str, int]]  # the value and the lifetime of each key; 0 
 def judge_raw(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
     """Yield the raw calls whose answers differ from those of a dictionary.
 
-    Those about ``DELETE_MARK`` come last, so that this known bug hides no other.
+    The violations about ``DELETE_MARK`` come last, so that this known bug hides no other.
     """
     table: Table = {}
     marked: set[str] = set()
     known: list[Violation] = []
     for step, sent in exchanges:
-        if sent.call == "pause":  # the step that writes a key for one second also waits for longer
-            table = {key: each for key, each in table.items() if each[1] != 1}
+        if sent.call == "pause":  # a step that writes keys with a lifetime of 1 s pauses until they have expired
+            table = {key: entry for key, entry in table.items() if entry[1] != 1}
         if not sent.call.startswith("Raw"):
             continue
         expected, answer = _answer(table, sent.call, sent.request), _known_fields(sent.answer)
@@ -76,7 +76,7 @@ def _answer(table: Table, call: str, request: Message) -> Message:
             return {"pairs": [{"key": key, "value": table[key][0]} for key in request["keys"] if key in table]}
         case "RawScan" | "RawBatchScan":
             limit = request.get("limit") or request["each_limit"]
-            keys = [key for each in request.get("ranges", [request]) for key in _keys_in(table, each)[:limit]]
+            keys = [key for bounds in request.get("ranges", [request]) for key in _keys_in(table, bounds)[:limit]]
             return {
                 "kvs": [{"key": key} | ({} if request.get("key_only") else {"value": table[key][0]}) for key in keys]
             }
@@ -90,8 +90,8 @@ def _answer(table: Table, call: str, request: Message) -> Message:
             ttl = request.get("ttl") or request.get("ttls", [0])[0]
             table |= {pair["key"]: (pair["value"], ttl) for pair in request.get("pairs", [request])}
         case _:
-            for each in _keys_in(table, request) if call == "RawDeleteRange" else request.get("keys", [key]):
-                table.pop(each, None)
+            for deleted in _keys_in(table, request) if call == "RawDeleteRange" else request.get("keys", [key]):
+                table.pop(deleted, None)
     return {}
 
 

@@ -2,7 +2,7 @@
 
 A program sends one request at a time, and its trace also has the answers that a client has lost. So the answers decide
 each prewritten lock and each commit record. They do not always decide a pessimistic lock, which a store may lose or
-grant to a waiting request, or a rollback record, which a later one may replace. For these the state has bounds.
+grant to a waiting request, or a rollback record, which a later one may replace. For these the state has only bounds.
 """
 
 from __future__ import annotations
@@ -63,9 +63,10 @@ class State:
         commits: the timestamps of the commit records, by key and transaction.
         rollbacks: by key, the transactions that may have a rollback record.
         protected: the keys and transactions whose rollback must last, because it decides the transaction.
-        unrecorded: those whose lock a rollback may have removed without a record (docs/findings/stuck-resolved-ts.md).
+        unrecorded: the keys and transactions whose lock a rollback may have removed without a record
+            (docs/findings/stuck-resolved-ts.md).
         flashbacks: the commit timestamp of each flashback, by its start_ts.
-        stretch: the first timestamp of the present stretch.
+        stretch: the first timestamp since the last pause of the program.
     """
 
     def __init__(self, history: History) -> None:
@@ -115,9 +116,11 @@ class State:
         return {*self.commits[key].items(), *self.flashbacks.items(), *((ts, ts) for ts in self.rollbacks[key])}
 
     def version_at(self, key: str, ts: int = HIGHEST) -> Version:
-        """Return the newest version at a timestamp whose commit record the key has by now."""
-        versions = (each for each in reversed(self.history.versions(key)) if each.ts <= ts)
-        present = (each for each in versions if each.start in self.commits[key] or each.start in self.flashbacks)
+        """Return the newest version at a timestamp among those that have their commit record by now."""
+        versions = (version for version in reversed(self.history.versions(key)) if version.ts <= ts)
+        present = (
+            version for version in versions if version.start in self.commits[key] or version.start in self.flashbacks
+        )
         return next(present, Version(0, ABSENT, 0))
 
     def _apply(self, sent: Sent) -> None:
@@ -148,7 +151,7 @@ class State:
         request = sent.request
         match sent.call:
             case "queue":
-                self._waiting[start_of(request)] = [each["key"] for each in request["mutations"]]
+                self._waiting[start_of(request)] = [mutation["key"] for mutation in request["mutations"]]
             case "set":
                 self._settings |= request
             case "resume":
@@ -158,7 +161,7 @@ class State:
             case "split" | "merge" | "change-leader" | "restart":
                 self._change_region(sent)
             case "KvPrepareFlashbackToVersion":
-                for key in self._keys_beside(sent.at):
+                for key in self._keys_in_region_of(sent.at):
                     for start in list(self.locks[key]):
                         self._end_found_lock(key, start, 0)
             case "KvFlashbackToVersion":
@@ -169,7 +172,8 @@ class State:
     def _change_region(self, sent: Sent) -> None:
         self._border = {"split": sent.request.get("key", ""), "merge": ""}.get(sent.call, self._border)
         for lock in (lock for locks in self.locks.values() for lock in locks.values()):
-            lock.is_certain &= lock.kind != PESSIMISTIC or not self._has_volatile_locks()
+            if lock.kind == PESSIMISTIC and self._has_volatile_locks():
+                lock.is_certain = False
 
     def _prolong(self, request: Message) -> None:
         if lock := self.locks[request["primary_lock"]].get(start_of(request)):
@@ -184,12 +188,12 @@ class State:
         """Return whether the store grants a pessimistic lock before it has written it."""
         return self._settings.get("pessimistic-txn.pipelined", True)
 
-    def _keys_beside(self, at: str) -> list[str]:
+    def _keys_in_region_of(self, at: str) -> list[str]:
         return [key for key in self.locks if (key < self._border) == (at < self._border)]
 
     def _lock(self, request: Message, answer: Message) -> None:
         start = start_of(request)
-        has_waited = start in self._waiting  # also if a late request passes the one that waits
+        has_waited = start in self._waiting  # also true for a late request that overtakes the waiting one
         if may_wait(request):
             self._waiting.pop(start, None)
         if answer.get("errors") and not has_waited:
@@ -209,11 +213,17 @@ class State:
 
     def _prewrite(self, request: Message, answer: Message) -> None:
         start, errors, generation = start_of(request), answer.get("errors", ()), request.get("generation", 0)
-        refused = {each.get("locked", {}).get("key") for each in errors}
-        mutations = [each for each in request["mutations"] if each.get("op") != CHECK and each["key"] not in refused]
+        refused = {error.get("locked", {}).get("key") for error in errors}
+        mutations = [
+            mutation
+            for mutation in request["mutations"]
+            if mutation.get("op") != CHECK and mutation["key"] not in refused
+        ]
         if (errors and (not generation or None in refused)) or any(start in self.commits[m["key"]] for m in mutations):
-            return  # only a flush locks its other keys if one is locked, and a repeat of a commit writes nothing
-        is_async = bool(request.get("use_async_commit")) and (True if answer.get("min_commit_ts") else None)
+            return  # after an error only a flush still locks its other keys; a prewrite after the commit does nothing
+        is_async: bool | None = False
+        if request.get("use_async_commit"):
+            is_async = True if answer.get("min_commit_ts") else None
         for mutation in mutations:
             key = mutation["key"]
             old = self.prewritten(key, start)
@@ -227,7 +237,7 @@ class State:
 
     def _release(self, sent: Sent) -> None:
         request, start = sent.request, start_of(sent.request)
-        for key in request.get("keys") or self._keys_beside(sent.at):
+        for key in request.get("keys") or self._keys_in_region_of(sent.at):
             lock = self.locks[key].get(start)
             if lock and lock.kind == PESSIMISTIC and lock.for_update_ts <= request["for_update_ts"]:
                 is_reached = lock.is_certain or request["for_update_ts"] == HIGHEST
@@ -243,7 +253,7 @@ class State:
                     self._commit(key, start, ts)
                 else:
                     self._roll_back(key, start)
-            for key in () if "keys" in sent.request else self._keys_beside(sent.at):
+            for key in () if "keys" in sent.request else self._keys_in_region_of(sent.at):
                 if start in self.holders(key):
                     self._end_found_lock(key, start, ts)
 
@@ -288,7 +298,7 @@ class State:
 
 def outcomes_in(request: Message) -> dict[int, int]:
     """Return the commit timestamp, or 0 for a rollback, that a request orders for each transaction."""
-    listed = {each["txn"]: each.get("status", 0) for each in request.get("txn_infos", ())}
+    listed = {info["txn"]: info.get("status", 0) for info in request.get("txn_infos", ())}
     return listed or {start_of(request): request.get("commit_version", 0)}
 
 
@@ -299,5 +309,5 @@ def may_wait(request: Message) -> bool:
 
 def action_of(request: Message, key: str) -> str:
     """Return how a pessimistic prewrite checks a key; nothing for any other request."""
-    keys = (each["key"] for each in request["mutations"])
+    keys = (mutation["key"] for mutation in request["mutations"])
     return dict(zip(keys, request.get("pessimistic_actions", ()), strict=False)).get(key, "")

@@ -5,7 +5,7 @@ anomaly                promise
 =====================  ==========================================================================================
 ``wrong-record``       A commit record has the mutation that its transaction sent.
 ``torn-commit``        A transaction commits all its keys or none, once, and at one timestamp.
-``wrong-outcome``      What the answers have told a client or a resolver, a commit or a rollback, is what happened.
+``wrong-outcome``      If an answer reports a commit or a rollback to a client or a resolver, that outcome happened.
 ``wrong-timestamp``    A commit is above its ``min_commit_ts``, and the next timestamp of PD sees it.
 ``missed-conflict``    Nobody else commits a key between a transaction's start, or its lock, and its commit.
 ``duplicate-insert``   A key that a committed transaction inserted or checked was absent.
@@ -24,11 +24,11 @@ from quorumquake.harness.records.fuzz.requests import Sent
 
 _RECORD_TYPES: Final = {"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"}
 _ROLLED_BACK: Final = (None, "TTLExpireRollback", "LockNotExistRollback")
-_UNCHECKED_ABOVE: Final = 12  # mutations; then TiKV may skip the look at a range that is empty
+_UNCHECKED_ABOVE: Final = 12  # mutations; with more, TiKV may skip the check if their range is empty
 
 
 def judge_records(history: History) -> Iterator[Violation]:
-    """Yield the faults of the records themselves. The other promises assume that there are none."""
+    """Yield the violations in the commit records. The other promises assume that the records are right."""
     for key, write in history.strays:
         words = f"{key} has a commit record of transaction {write['start_ts']}, which never wrote that key."
         yield Violation("wrong-record", (history.end,), words)
@@ -36,7 +36,7 @@ def judge_records(history: History) -> Iterator[Violation]:
         steps = txn.step, history.end
         for key in sorted((txn.stored.keys() | txn.listed) & history.watched.keys()):
             records = txn.records.get(key, [])
-            if (found := [each["commit_ts"] for each in records]) != [txn.commit_ts]:
+            if (found := [record["commit_ts"] for record in records]) != [txn.commit_ts]:
                 has = f"has it at {' and '.join(map(str, sorted(found)))}" if found else "lacks it"
                 words = f"Transaction {txn.start} committed at {txn.commit_ts}, but the key {key} {has}."
                 yield Violation("torn-commit", steps, words)
@@ -105,7 +105,7 @@ def _locked_at(history: History, start: int, key: str) -> int:
     newest = start
     for _, sent in history.of_call("KvPessimisticLock"):
         request, answer = sent.request, sent.answer
-        is_asked = start_of(request) == start and any(each["key"] == key for each in request["mutations"])
+        is_asked = start_of(request) == start and any(mutation["key"] == key for mutation in request["mutations"])
         if is_asked and not sent.fate and not answer.get("errors"):
             conflict_ts = (answer.get("results") or [{}])[0].get("locked_with_conflict_ts", 0)
             newest = max(newest, request["for_update_ts"], conflict_ts)

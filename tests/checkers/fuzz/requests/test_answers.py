@@ -132,7 +132,7 @@ def test_a_scan_of_locks_below_the_first_transaction_finds_none():
 @pytest.mark.parametrize(("begin", "error"), [("1 begin", "conflict"), (LOCKED, "abort")])
 def test_the_repeat_of_a_committed_prewrite_must_succeed(begin, error):
     program = program_of(f"{begin}; {LATE}; 1 commit; 1 late")
-    (late,) = (each for each in sent_by(program, RetryConflictsWithItsCommit) if each.fate == "late")
+    (late,) = (sent for sent in sent_by(program, RetryConflictsWithItsCommit) if sent.fate == "late")
     assert error in late.answer["errors"][0]
     assert "had committed at" in broken_promise(outcomes_on(RetryConflictsWithItsCommit, program)).explanation
     assert broken_promise(outcomes_on(ModelStore, program)) is None
@@ -141,13 +141,13 @@ def test_the_repeat_of_a_committed_prewrite_must_succeed(begin, error):
 def test_the_repeat_of_a_committed_prewrite_may_fail_at_a_key_that_it_only_checks():
     first = "1 begin; 1 write a check; 1 write b; 1 prewrite held; 1 prewrite; 1 commit"
     program = program_of(f"{first}; 2 begin; 2 write a; 2 prewrite; 2 commit; 1 late")
-    (late,) = (each for each in sent_by(program) if each.fate == "late")
+    (late,) = (sent for sent in sent_by(program) if sent.fate == "late")
     assert late.answer["errors"][0]["conflict"]["key"] == "a"
     assert broken_promise(outcomes_on(ModelStore, program)) is None
 
 
 def test_a_look_by_start_shows_no_newer_record():
     program = program_of(f"{COMMITTED}; 2 begin; 2 write a; 2 prewrite; 2 commit; 0 records by-start 1")
-    (look,) = (each for each in sent_by(program) if each.call == "MvccGetByStartTs")
-    assert len(look.answer["info"]["writes"]) == 1
+    (lookup,) = (sent for sent in sent_by(program) if sent.call == "MvccGetByStartTs")
+    assert len(lookup.answer["info"]["writes"]) == 1
     assert broken_promise(outcomes_on(ModelStore, program)) is None

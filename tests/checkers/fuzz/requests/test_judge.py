@@ -28,8 +28,8 @@ def broken_on_sound_store(steps):
 @pytest.mark.parametrize("count", [40, pytest.param(400 * properties.SEEDS, marks=pytest.mark.long)])
 def test_a_sound_store_keeps_all_promises_and_ends_its_programs(count):
     outcomes = {seed: outcomes_on(ModelStore, drawn(seed)) for seed in range(count)}
-    assert {seed: broken for seed, each in outcomes.items() if (broken := broken_promise(each))} == {}
-    assert sum(each[-1].status == "ok" for each in outcomes.values()) > 0.95 * count
+    assert {seed: broken for seed, of_program in outcomes.items() if (broken := broken_promise(of_program))} == {}
+    assert sum(of_program[-1].status == "ok" for of_program in outcomes.values()) > 0.95 * count
 
 
 @st.composite
