@@ -1,4 +1,4 @@
-"""Decides which kinds of steps a cluster gets. Trying is no way to find out: an unknown call can make TiKV panic."""
+"""Decides which kinds of steps a cluster gets. It never tries a call, because an unknown one can crash TiKV."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
     Args:
         versions: the versions that the stores report.
         own_cluster: whether the harness has created the cluster. Other clusters get no step that could harm them.
-        vouched: the kinds that the user names in ``--with``. That counts where a version leaves it open whether the
-            stores have a kind, and for shared locks on another cluster.
+        vouched: the kinds that the user names in ``--with``. They are allowed if the versions do not show whether the
+            stores have them. A user's cluster also gets shared locks only in this way.
 
     Raises:
         UsageError: a store is too old for a vouched kind.
@@ -31,14 +31,16 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
         reasons |= dict.fromkeys(_ONLY_OURS, "the cluster is not ours")
         reasons["read-committed-follower"] = "the cluster is not ours, and tikv#20000 could harm it"
         # No release has the fix, and the cluster's own garbage collection can meet the locks that a program leaves.
-        if _SHARED_LOCK not in vouched and not any(is_older(each, CALLS_SINCE[_SHARED_LOCK]) for each in versions):
+        if _SHARED_LOCK not in vouched and not any(
+            is_older(version, CALLS_SINCE[_SHARED_LOCK]) for version in versions
+        ):
             panic = shipped_findings()["shared-lock-panic"].link
             reasons[_SHARED_LOCK] = f"the cluster is not ours, and a store could panic ({panic}); --with adds it"
     return reasons
 
 
 def too_new(versions: Sequence[str], calls: Mapping[str, Release], vouched: Collection[str]) -> dict[str, str]:
-    """Return those of the calls that a store of these versions may lack, each with the reason.
+    """Return the calls that a store of these versions may lack, each with the reason.
 
     Raises:
         UsageError: a store is too old for a vouched kind.

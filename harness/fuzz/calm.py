@@ -1,4 +1,4 @@
-"""Repeats the programs that have lost a lock, and proves calm: that no leader or region changed meanwhile."""
+"""Repeats the programs that have lost a lock, and proves that no leader or region changed meanwhile (``is_calm``)."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ async def confirm_lost_locks(
     No fault may be in force. Without a proof of calm, a new trace can still show another violation.
     """
     suspects = {
-        at: each.program.without(ORDERS)
-        for at, each in enumerate(traces)
-        if each and find_lost_lock(each) and not judge(each)
+        at: trace.program.without(ORDERS)
+        for at, trace in enumerate(traces)
+        if trace and find_lost_lock(trace) and not judge(trace)
     }
     found: dict[int, Trace] = {}
     if not suspects:
@@ -39,28 +39,30 @@ async def confirm_lost_locks(
     with contextlib.suppress(EnvironmentFailure):  # then nothing is proved
         async with open_probes(cluster) as probes:
             for _ in range(_ATTEMPTS):
-                before = await _reigns(probes)
+                before = await _terms_and_epochs(probes)
                 again = await run(list(suspects.values()))
-                is_calm = bool(before) and before == await _reigns(probes)
-                found = {at: replace(each, is_calm=is_calm) for at, each in zip(suspects, again, strict=True) if each}
+                is_calm = bool(before) and before == await _terms_and_epochs(probes)
+                found = {
+                    at: replace(trace, is_calm=is_calm) for at, trace in zip(suspects, again, strict=True) if trace
+                }
                 if is_calm or any(map(judge, found.values())):
                     break
     return found
 
 
-async def _reigns(probes: Probes) -> dict[int, tuple[int, tuple[int, int]]]:
-    """Return the term and the epoch of each region, as its leader has them; nothing if any is unknown.
+async def _terms_and_epochs(probes: Probes) -> dict[int, tuple[int, tuple[int, int]]]:
+    """Return the term and the epoch of each region, as its leader reports them; empty if any is unknown.
 
     A new leader has a higher term, and so has a restarted leader. A split, a merge or a move raises the epoch.
     """
     answers = [await probes.routes(member) for member in await probes.members()]
-    routes = next((each for each in answers if not isinstance(each, str)), [])
-    if [each.end for each in routes[:-1]] != [each.start for each in routes[1:]]:
+    routes = next((answer for answer in answers if not isinstance(answer, str)), [])
+    if [route.end for route in routes[:-1]] != [route.start for route in routes[1:]]:
         return {}
-    reigns = {}
+    by_region = {}
     for route in routes:
         state = await probes.replica(route, route.leader)
         if not isinstance(state, ReplicaState) or state.role != "leader" or state.epoch != route.epoch:
             return {}
-        reigns[route.id] = (state.term, state.epoch)
-    return reigns
+        by_region[route.id] = (state.term, state.epoch)
+    return by_region

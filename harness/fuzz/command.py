@@ -38,7 +38,7 @@ from quorumquake.reports.terminal.console import as_json, say, show
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
 _DEFAULTS: Final = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
 _SMALLEST: Final = {"pd": 1, "kv": 1}  # replicas only slow single requests down
-_LANES: Final = {"concurrency": 16}  # of single requests: a few send, and the others can wait for PD meanwhile
+_LANES: Final = {"concurrency": 16}  # for single requests: a few programs send while the others wait for PD
 
 
 def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
@@ -69,7 +69,7 @@ def run_fuzz(
 ) -> FuzzResult:
     """Repeat the program in ``file``, or search without a file, with the ``typed`` options; write the result's folder.
 
-    ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file. A round of ``explore``
+    ``accepted`` has the entries of ``--known`` for a machine that lacks the file. A round of ``explore``
     only reports an anomaly of ``--against``. ``ShrinkPolicy`` explains its ``deadline`` and ``saved_s``.
 
     Raises:
@@ -162,4 +162,4 @@ def _cluster_options(typed: Mapping[str, Any]) -> list[str]:
     given = {**_DEFAULTS, **typed}
     table = {"cluster": RUN["cluster"], **ACCESS, **SERVERS, "nemesis": RUN["nemesis"]}
     table |= {name: FUZZ[name] for name in ("with", "requests", "against", "changes")}
-    return [word for name, each in table.items() if given.get(name) for word in each.words(given[name])]
+    return [word for name, option in table.items() if given.get(name) for word in option.words(given[name])]

@@ -1,6 +1,6 @@
 """Finds the fuzz program that makes a server crash or hang, and shrinks it.
 
-Each time costs a new cluster. A restarted server might crash again from its log, or from an earlier program's locks.
+Each crash or hang costs a new cluster, because a restarted server might crash again from its log or from old locks.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def breakdown_finding(
     program: Program, breakdown: Breakdown, shown: int, repeated: int, *, is_cut: bool = False
 ) -> FuzzFinding:
     """Return the finding of a program that ran alone when a server crashed or hung."""
-    unknown = (StepOutcome("info", 0, 0),) * (len(program.steps) + 1)  # a crash takes the outcomes of client-go
+    unknown = (StepOutcome("info", 0, 0),) * (len(program.steps) + 1)  # a crash loses the outcomes
     trace = breakdown.trace or Trace(program, unknown)
     if crash := breakdown.crash:
         facts = Crash.of(crash).facts
@@ -121,7 +121,7 @@ class CrashTrials:
         shrinks: bool,
         shrink_s: float,
     ) -> FuzzFinding | None:
-        """Return what ``find_culprit`` finds on new clusters, and remove the last of them."""
+        """Return what ``find_culprit`` finds on new clusters, and then remove the last cluster."""
         loop, effect = asyncio.get_running_loop(), "crashes a server" if self._sought.crash else "makes a store hang"
 
         def breakdown_of(program: Program) -> Breakdown | None:
@@ -149,7 +149,7 @@ class CrashTrials:
         await watched.run([program], lambda: False)
         if not watched.crashes:
             await asyncio.sleep(_EXIT_S)
-            await watched.look()
+            await watched.poll_exits()
         return next(filter(self._sought.is_like, watched.breakdowns), None)
 
     async def _healthy_cluster(self) -> WatchedCluster:

@@ -31,7 +31,7 @@ from quorumquake.harness.records.fuzz.steps import (
 
 T = TypeVar("T")
 
-_EXAMPLES: Final = 4  # that Hypothesis draws for each wanted program, because most are discarded
+_EXAMPLES: Final = 4  # Hypothesis draws so many for each wanted program, because most are discarded
 _LEAST_NEW_TXNS: Final = 2  # a program with fewer new transactions is only a variation of an earlier one
 
 # Without a database of examples, a deadline or a profile, the seed alone decides what is drawn.
@@ -69,7 +69,7 @@ def draw_programs(seed: int, number: int, left_out: Collection[str]) -> list[Pro
 
 def with_edges(program: Program, stream: Stream, left_out: Collection[str]) -> Program:
     """Draw extreme arguments for a program. Its calls stay as they are."""
-    edges = [Step(0, each) for each in EDGES if stream.chance(WEIGHTS.edge_percent, 100) and each not in left_out]
+    edges = [Step(0, edge) for edge in EDGES if stream.chance(WEIGHTS.edge_percent, 100) and edge not in left_out]
     return Program((*edges, *program.steps), program.pessimistic)
 
 
@@ -104,9 +104,11 @@ class _Draw:
         self._draw = draw
         self._left_out = left_out
 
-    def _one(self, choices: Sequence[T]) -> T:
+    def _choose(self, choices: Sequence[T]) -> T:
         """Return a random choice. Skip the excluded kinds of fuzz steps, unless no other choice remains."""
-        choices = [each for each in choices if each not in self._left_out] or choices  # ``program`` drops such steps
+        choices = [
+            choice for choice in choices if choice not in self._left_out
+        ] or choices  # ``program`` drops such steps
         return choices[self._draw(_position(len(choices)))]
 
     def _chance(self, percent: int) -> bool:
@@ -114,19 +116,19 @@ class _Draw:
 
     def program(self) -> Program:
         """Draw the steps of each transaction, interleave them, and drop the steps whose kinds are left out."""
-        numbers = range(1, self._one(WEIGHTS.txns) + 1)
+        numbers = range(1, self._choose(WEIGHTS.txns) + 1)
         pessimistic = tuple(txn for txn in numbers if self._chance(WEIGHTS.pessimistic_percent))
         scripts = [self._transaction(txn, is_pessimistic=txn in pessimistic) for txn in numbers]
-        orders = [each for each in ORDERS if each not in self._left_out]
+        orders = [order for order in ORDERS if order not in self._left_out]
         if orders and self._chance(WEIGHTS.server_order_percent):
-            order = self._one(orders)
-            scripts.append([Step(0, order, "" if order == "merge" else self._one(KEYS))])
+            order = self._choose(orders)
+            scripts.append([Step(0, order, "" if order == "merge" else self._choose(KEYS))])
         steps = self._histories()
         script: list[Step] = []
-        same_txn_percent = self._one(WEIGHTS.same_txn_percents)
-        while scripts := [each for each in scripts if each]:
+        same_txn_percent = self._choose(WEIGHTS.same_txn_percents)
+        while scripts := [script for script in scripts if script]:
             if not script or not self._chance(same_txn_percent):
-                script = scripts[self._one(range(len(scripts)))]
+                script = scripts[self._choose(range(len(scripts)))]
             steps.append(script.pop(0))
         return Program(tuple(steps), pessimistic).without(self._left_out)
 
@@ -134,17 +136,17 @@ class _Draw:
         """Draw the steps that give keys old records; most programs have none."""
         if not self._chance(WEIGHTS.history_percent):
             return []
-        return [Step(0, self._one(HISTORIES), self._one(KEYS)) for _ in range(self._one(WEIGHTS.histories))]
+        return [Step(0, self._choose(HISTORIES), self._choose(KEYS)) for _ in range(self._choose(WEIGHTS.histories))]
 
     def _repeats(self, txn: int, calls: Sequence[Step], *, is_pessimistic: bool) -> list[Step]:
         """Draw the steps that send requests again after the ``calls`` of a transaction; most have none."""
         if not self._chance(WEIGHTS.repeat_percent):
             return []
-        requests = [each for each in REPEATABLE if is_pessimistic or each != "lock"]
-        requests = [each for each in requests if self._chance(WEIGHTS.repeated_kind_percent)]
+        requests = [request for request in REPEATABLE if is_pessimistic or request != "lock"]
+        requests = [request for request in requests if self._chance(WEIGHTS.repeated_kind_percent)]
         if {"lock", "prewrite"} <= set(requests) and any(step.kinds == {"fair-lock", UNDONE} for step in calls):
             requests.remove("prewrite")  # the two make TiKV panic (docs/findings.md), which would end every search
-        return [Step(txn, "repeat", mode=each) for each in requests]
+        return [Step(txn, "repeat", mode=request) for request in requests]
 
     def _transaction(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
         """Draw all steps of a transaction, sometimes with a first step that makes its locks expire at once."""
@@ -157,26 +159,26 @@ class _Draw:
     def _calls(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
         """Draw the reads, writes and locks of a transaction and its commit or rollback, some of them with faults."""
         steps: list[Step] = []
-        key = self._one(KEYS)
+        key = self._choose(KEYS)
         choices = WEIGHTS.pessimistic_calls if is_pessimistic else WEIGHTS.optimistic_calls
         is_fair = is_pessimistic and self._chance(WEIGHTS.fair_txn_percent)
-        for _ in range(self._one(WEIGHTS.calls_per_txn)):
+        for _ in range(self._choose(WEIGHTS.calls_per_txn)):
             if not self._chance(WEIGHTS.same_key_percent):
-                key = self._one(KEYS)
+                key = self._choose(KEYS)
             calls = [call for call in choices if _is_sent(call, key, steps)]
-            step = self._call(txn, self._one(calls), key)
+            step = self._call(txn, self._choose(calls), key)
             if is_fair and step.call in ("put", "delete") and "fair-lock" not in self._left_out:
                 steps += [*self._statement(Step(txn, "fair-lock", key), key, is_pessimistic=True), step]
             else:
                 steps += self._statement(step, key, is_pessimistic=is_pessimistic)
         if self._chance(WEIGHTS.rollback_percent):
             return [*steps, Step(txn, "rollback")]
-        modes = [each for each in WEIGHTS.commit_modes if not (is_pessimistic and each == "pipelined")]
-        commit = Step(txn, "commit", mode=self._one(modes))
+        modes = [mode for mode in WEIGHTS.commit_modes if not (is_pessimistic and mode == "pipelined")]
+        commit = Step(txn, "commit", mode=self._choose(modes))
         keys = [step.keys for step in steps if step.call in WRITES] or [key]
         if not self._chance(WEIGHTS.commit_fault_percent):
             return [*steps, commit]
-        fault = self._one(WEIGHTS.commit_faults)
+        fault = self._choose(WEIGHTS.commit_faults)
         request = "decision" if self._chance(WEIGHTS.decision_fault_percent) else "prewrite"
         return steps + self._disturbed(commit, fault, request, *keys)
 
@@ -185,7 +187,7 @@ class _Draw:
         sends_request = step.call in READS or is_pessimistic
         if sends_request and self._chance(WEIGHTS.call_fault_percent):
             request = "read" if step.call in READS else "lock"
-            return self._disturbed(step, self._one(WEIGHTS.call_faults), request, key)
+            return self._disturbed(step, self._choose(WEIGHTS.call_faults), request, key)
         undone = Step(step.txn, "fair-lock", key, UNDONE)
         if is_pessimistic and undone.kinds.isdisjoint(self._left_out) and self._chance(WEIGHTS.undone_lock_percent):
             if self._chance(WEIGHTS.late_undo_percent):
@@ -204,7 +206,7 @@ class _Draw:
             request: the kind of request that gets the fault.
             keys: the keys of the call; the fault may aim at one of them.
         """
-        steps = [Step(step.txn, fault, self._one(("", self._one(keys))), request), step]
+        steps = [Step(step.txn, fault, self._choose(("", self._choose(keys))), request), step]
         if fault == "hold":
             percent = WEIGHTS.read_while_held_percent
             steps += [self._call(0, "read", key) for key in sorted(set(keys)) if self._chance(percent)]
@@ -219,10 +221,10 @@ class _Draw:
         if call == "lock-if-exists":
             return Step(txn, call, key, "values")
         if call in LOCKS:
-            keys = {key, self._one(KEYS)} if self._chance(WEIGHTS.second_lock_key_percent) else {key}
-            return Step(txn, call, "".join(sorted(keys)), self._one(WEIGHTS.lock_modes))
-        call = self._one(WEIGHTS.read_calls)
-        keys = key if call == "get" else "".join(sorted({key, self._one(KEYS), self._one(KEYS)}))
+            keys = {key, self._choose(KEYS)} if self._chance(WEIGHTS.second_lock_key_percent) else {key}
+            return Step(txn, call, "".join(sorted(keys)), self._choose(WEIGHTS.lock_modes))
+        call = self._choose(WEIGHTS.read_calls)
+        keys = key if call == "get" else "".join(sorted({key, self._choose(KEYS), self._choose(KEYS)}))
         if call in SCANS:
             keys = KEYS[KEYS.index(keys[0]) : None if "open" in call else KEYS.index(keys[-1]) + 1]
-        return Step(txn, call, keys, self._one(WEIGHTS.txn_read_modes if txn else WEIGHTS.snapshot_read_modes))
+        return Step(txn, call, keys, self._choose(WEIGHTS.txn_read_modes if txn else WEIGHTS.snapshot_read_modes))

@@ -22,7 +22,7 @@ class FindingFolders:
         self._written = self._taken()
 
     def _taken(self) -> set[str]:
-        return {each.folder for each in self._result.findings}
+        return {finding.folder for finding in self._result.findings}
 
     def write(self, finding: FuzzFinding) -> None:
         """Write the files of a finding into the first folder that no other finding has."""

@@ -1,4 +1,4 @@
-"""Two clusters of different builds, which get the same programs."""
+"""Differential testing: two clusters of different builds get the same programs."""
 
 from __future__ import annotations
 
@@ -78,24 +78,24 @@ class Lockstep(WatchedCluster):
             side.connect(access, log)
 
     async def run(self, programs: Sequence[Program], must_stop: Callable[[], bool]) -> list[Trace | None]:
-        """Run the programs on both clusters; return a trace with both outcomes for each that has ended on both."""
+        """Run the programs on both clusters; a program that ended on both gets a trace with both outcomes."""
 
         def is_over() -> bool:
             return must_stop() or any(side.breakdowns or side.failure for side in self.sides)
 
         ours, theirs = await asyncio.gather(*(side.run(programs, is_over) for side in self.sides))
-        self._gather()
+        self._merge_sides()
         return [
             replace(one, against=other.outcomes, lacking=self.lacking) if one and other else None
             for one, other in zip(ours, theirs, strict=True)
         ]
 
-    async def look(self) -> None:
-        """Ask which servers of either cluster have ended by themselves."""
-        await asyncio.gather(*(side.look() for side in self.sides))
-        self._gather()
+    async def poll_exits(self) -> None:
+        """Ask which servers of either cluster have exited unexpectedly."""
+        await asyncio.gather(*(side.poll_exits() for side in self.sides))
+        self._merge_sides()
 
-    def _gather(self) -> None:
+    def _merge_sides(self) -> None:
         tested, other = self.sides
         self.crashes = [*tested.crashes, *map(_of_other, other.crashes)]
         self.suspects = tested.suspects or other.suspects

@@ -1,4 +1,4 @@
-"""What the user has named for ``fuzz``, and no program had."""
+"""Finds the options of ``fuzz`` that the user gave, but that no program exercised."""
 
 from __future__ import annotations
 

@@ -27,8 +27,8 @@ class ShrinkPolicy:
         only_new: whether the verdict accepts the shipped findings that a trace proves.
         ignores_library: whether the verdict ignores the wrong answers of client-go.
         is_round: whether the programs are a round of ``explore``, whose other rounds wait.
-        deadline: when that search must end, on the monotonic clock.
-        saved_s: the time for shrinking that this search has not used yet, if that is more than the round's own.
+        deadline: when ``explore`` must end, on the monotonic clock.
+        saved_s: the unused shrinking time of ``explore``. The round may use it if its own share is smaller.
     """
 
     known: Sequence[KnownAnomaly] = ()
@@ -44,7 +44,7 @@ class ShrinkPolicy:
             return True
         # Each signature begins with its anomaly. A ``wrong-retry`` may shrink to another anomaly.
         is_final = failure.anomaly == failure.violation.rule
-        return is_final and any(each.describes(name, name) for each in self._in_force() for name in failure.names)
+        return is_final and any(entry.describes(name, name) for entry in self._in_force() for name in failure.names)
 
     def accepts(self, finding: FuzzFinding) -> bool:
         """Return whether an entry of ``--known`` accepts a finding with its present signature."""
@@ -52,16 +52,16 @@ class ShrinkPolicy:
 
     def accepts_crash(self, crash: ServerExit) -> bool:
         """Return whether an entry of ``--known`` accepts a crash by its panic, so that no program is sought."""
-        return any(each.describes(CRASH, as_in_a_run(Crash.of(crash).sentence)) for each in self._in_force())
+        return any(entry.describes(CRASH, as_in_a_run(Crash.of(crash).sentence)) for entry in self._in_force())
 
     def may_wait(self, failure: FuzzFinding) -> bool:
         """Return whether shrinking may wait, and be cut short: only if no shorter program could be accepted."""
         may_be_proved = self.only_new and failure.recognised is not None
-        may_be_listed = any(each.anomaly in (*failure.names, failure.violation.rule) for each in self._in_force())
+        may_be_listed = any(entry.anomaly in (*failure.names, failure.violation.rule) for entry in self._in_force())
         return failure.anomaly == CHANGE or not (may_be_proved or may_be_listed)  # no step is in a change's signature
 
     def spares_known(self, failure: FuzzFinding) -> bool:
-        """Return whether the failure of a known bug stays as it is, so that other rounds get the time."""
+        """Return whether the program of a known bug stays unshrunk, so that other rounds get the time."""
         return self.is_round and self.may_wait(failure)
 
     def time_for_breakdown(self, left_s: float, *, resembles_known: bool) -> float:
@@ -69,10 +69,10 @@ class ShrinkPolicy:
 
         There is no limit if the verdict may accept the shorter program.
         """
-        may_be_listed = any(each.anomaly in (CRASH, STUCK) for each in self._in_force())
+        may_be_listed = any(entry.anomaly in (CRASH, STUCK) for entry in self._in_force())
         if may_be_listed or (self.only_new and resembles_known):
             return math.inf
         return min(left_s, self.deadline - time.monotonic())
 
     def _in_force(self) -> list[KnownAnomaly]:
-        return [each for each in self.known if not each.expired]
+        return [entry for entry in self.known if not entry.expired]

@@ -118,7 +118,7 @@ def _why_misplaced(program: Program) -> str:
         return "extreme arguments and the histories of keys must come before all other steps"
     if step.call == "repeat":
         return f"transaction {step.txn} must end first"
-    if any(each.txn == step.txn and each.call in ENDS for each in earlier):
+    if any(other.txn == step.txn and other.call in ENDS for other in earlier):
         return f"transaction {step.txn} has ended"
     if {SUBSCRIBE, "pipelined"} <= program.kinds:
         return "TiCDC does not support pipelined transactions, so their programs cannot subscribe"

@@ -16,11 +16,11 @@ from quorumquake.harness.records.fuzz.request_steps import ALONE, EVENTS
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.reports.fuzz.finding import FuzzFinding
 
-_BATCHES: Final = (25, 60, 120)  # programs; a larger batch has rarer ones and waits less, but is judged later
-_FULL_EVERY: Final = 4  # batches; the others lack restarts, which stop all programs, and the steps of costly findings
-_WAITING_EVERY: Final = 3  # programs; if all that wait began together, they would fill the lanes
+_BATCHES: Final = (25, 60, 120)  # sizes; a larger batch has rarer programs and waits less, but is judged later
+_FULL_EVERY: Final = 4  # only every fourth batch has slow steps: restarts, and the steps of costly findings
+_WAITING_EVERY: Final = 3  # every third program may wait for an event; together they would fill the lanes
 _CONFIRMATIONS: Final = 2  # runs in which a difference must repeat
-_FINDINGS_ALIKE: Final = 2  # of one rule; later programs count for the first, whatever steps they have
+_FINDINGS_ALIKE: Final = 2  # the most findings of one rule; further programs count for the first finding
 _FOR_TIKV: Final = ("subscribe", "queue")  # the other calls in lower case are no requests of a client
 _FREQUENT: Final = 0.1  # of the programs; a change that shows in more is avoided
 
@@ -42,13 +42,13 @@ class RequestSearch(FuzzSearch):
     def _order(self, number: int) -> Order:
         result = self.tally.result
         costly = [
-            each
-            for each in self._shrunk()
-            if each.programs > _FREQUENT * result.drawn or each.anomaly in (CRASH, STUCK)
+            finding
+            for finding in self._shrunk()
+            if finding.programs > _FREQUENT * result.drawn or finding.anomaly in (CRASH, STUCK)
         ]
         size = _BATCHES[min(number, len(_BATCHES)) - 1]
         left_out = frozenset({*result.left_out, *(["restart"] if number % _FULL_EVERY else ())})
-        avoided = tuple(each.trace.program.kinds for each in costly if number % _FULL_EVERY)
+        avoided = tuple(finding.trace.program.kinds for finding in costly if number % _FULL_EVERY)
         return Order(self.tally.seed, number, size, left_out, avoided)
 
     def _cuts_batches(self) -> bool:
@@ -62,7 +62,7 @@ class RequestSearch(FuzzSearch):
         result = self.tally.result
         for trace in done:
             result.requests += sum(
-                sent.call in _FOR_TIKV or not sent.call.islower() for each in trace.outcomes for sent in each.sent
+                sent.call in _FOR_TIKV or not sent.call.islower() for outcome in trace.outcomes for sent in outcome.sent
             )
             if trace.against:
                 comparison = compare(trace.against, trace.outcomes, trace.lacking)
@@ -84,18 +84,18 @@ class RequestSearch(FuzzSearch):
         violations = violations_in(trace)
         if not violations or violations[0].rule != CHANGE:
             return violations
-        is_stable = len(repetitions) > 1 and all(_agree(trace, each) for each in repetitions)
+        is_stable = len(repetitions) > 1 and all(_agree(trace, repetition) for repetition in repetitions)
         self.tally.result.unstable += not is_stable
         return violations[:1] if is_stable else []
 
     def _examine(self, trace: Trace, violation: Violation, *, is_first: bool) -> bool:
         """Count a violation for an existing finding, or shrink its program into a new finding.
 
-        Return False if a difference between the builds does not repeat. A later difference in a program may only follow
-        from an earlier one; shrinking reveals that, because it then cannot remove the earlier one.
+        Return False if a difference between the builds does not repeat. A later difference in a program may be a mere
+        consequence of the first. Shrinking reveals this, because it then cannot remove the first difference.
         """
         failure = self._finding(trace, violation)
-        if not is_first and self._follows(violation):
+        if not is_first and self._is_known_consequence(violation):
             return True
         if earlier := self._finding_for(trace, violation):
             earlier.programs += 1
@@ -106,10 +106,10 @@ class RequestSearch(FuzzSearch):
             return True
         if violation.rule == CHANGE and trace.program not in self._confirmed:
             again = self.run([trace.program] * _CONFIRMATIONS)
-            if not all(each and _agree(trace, each) for each in again):
+            if not all(repetition and _agree(trace, repetition) for repetition in again):
                 self.tally.result.unstable += not self.must_stop()
                 return False
-        if not self._spare(failure):
+        if not self._count_without_shrinking(failure):
             self._shrink(trace, violation)
         return True
 
@@ -117,7 +117,7 @@ class RequestSearch(FuzzSearch):
         self._examine(trace, violation, is_first=_is_first(trace, violation))
 
     def _is_confirmed(self, trace: Trace, violation: Violation) -> bool:
-        """Return whether a failure is a finding as it stands. A change must show in each repetition."""
+        """Return whether a failure is a finding even without shrinking. A change must show in each repetition."""
         if violation.rule != CHANGE:
             return super()._is_confirmed(trace, violation)
         again, times = self._failures(trace.program, violation, REPETITIONS)
@@ -135,7 +135,7 @@ class RequestSearch(FuzzSearch):
         else:
             super()._drop(trace, violation)
 
-    def _follows(self, violation: Violation) -> bool:
+    def _is_known_consequence(self, violation: Violation) -> bool:
         shrunk = self._shrunk()
         return any(
             form.likeness == violation.likeness != shrunk[form.finding].violation.likeness for form in self.tally.forms
@@ -144,12 +144,12 @@ class RequestSearch(FuzzSearch):
     def _finding_for(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
         """Return the existing finding to which a violation belongs; None if it needs a new one.
 
-        A change between builds belongs to the finding of the same change. A broken promise belongs to a like finding if
-        the program has all its kinds of steps, or if the search has enough like findings already.
+        A change between builds belongs to the finding of the same change. A broken promise belongs to a finding with
+        the same ``likeness`` if the program has all its kinds of steps, or if there are enough such findings already.
         """
         if violation.rule == CHANGE:
             findings = self.tally.result.findings
-            return next((each for each in findings if each.violation.likeness == violation.likeness), None)
+            return next((finding for finding in findings if finding.violation.likeness == violation.likeness), None)
         shrunk = self._shrunk()
         forms = [form for form in self.tally.forms if form.likeness == shrunk[form.finding].violation.likeness]
         alike = [form for form in forms if form.likeness == violation.likeness]
@@ -177,7 +177,7 @@ class RequestSearch(FuzzSearch):
     def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> tuple[Trace, Violation] | None:
         """Return the trace and the violation if a program still fails like ``like``; otherwise None.
 
-        A reliable program must fail twice. One pass is enough to reject it, because only its steps decide its answers.
+        A reliable program must fail twice. One valid run rejects it, because only its steps decide its answers.
         """
         if not is_reliable:
             return super()._is_failing(program, like, is_reliable=False)
@@ -195,15 +195,15 @@ def _arranged(programs: Sequence[Program]) -> list[Program]:
 
     Programs that wait for an event of the store begin early, so that the others can run during the wait.
     """
-    alone = [each for each in programs if each.kinds & ALONE]
-    waiting = [each for each in programs if each.kinds & EVENTS.keys() and not each.kinds & ALONE]
-    others = [each for each in programs if each.kinds.isdisjoint(EVENTS)]
+    alone = [program for program in programs if program.kinds & ALONE]
+    waiting = [program for program in programs if program.kinds & EVENTS.keys() and not program.kinds & ALONE]
+    others = [program for program in programs if program.kinds.isdisjoint(EVENTS)]
     for number, program in enumerate(waiting):
         others.insert(number * _WAITING_EVERY, program)
-    return sorted(alone, key=lambda each: "restart" not in each.kinds) + others
+    return sorted(alone, key=lambda program: "restart" not in program.kinds) + others
 
 
 def _agree(one: Trace, other: Trace) -> bool:
     """Return whether each build has given the same answers in two runs of a program."""
     comparisons = (compare(one.outcomes, other.outcomes, one.lacking), compare(one.against, other.against, one.lacking))
-    return not any(each.differences or each.has_diverged for each in comparisons)
+    return not any(comparison.differences or comparison.has_diverged for comparison in comparisons)

@@ -1,4 +1,4 @@
-"""One use of ``fuzz --requests`` or ``fuzz --against``. After a crash or a hang, it goes on with new clusters."""
+"""One session of ``fuzz --requests`` or ``fuzz --against``. After a crash or a hang, it goes on with new clusters."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.terminal.console import say
 
 _LAST_MOVES_S: Final = 10.0
-_WORTH_A_CLUSTER_S: Final = 20.0  # of the time limit that is left after a crash
+_WORTH_A_CLUSTER_S: Final = 20.0  # with less time left after a crash, the search starts no new cluster
 # PD must change no region by itself: a new leader would not know the timestamps that a program has used.
-_STILL_PD: Final = (
+_SCHEDULE_LIMITS: Final = (
     "leader-schedule-limit",
     "region-schedule-limit",
     "hot-region-schedule-limit",
@@ -61,10 +61,10 @@ class _StillCluster(WatchedCluster):
     def breakdowns(self) -> list[Breakdown]:
         if self._lanes.hung and not (self.crashes or self.failure):
             return [Breakdown(None, self._lanes.hung)]
-        return [Breakdown(each, self._lanes.last_trace) for each in self.crashes]
+        return [Breakdown(crash, self._lanes.last_trace) for crash in self.crashes]
 
-    async def look(self) -> None:
-        await super().look()
+    async def poll_exits(self) -> None:
+        await super().poll_exits()
         if self._lanes.hung:
             self.suspects = self._lanes.latest_programs()
 
@@ -72,7 +72,7 @@ class _StillCluster(WatchedCluster):
         await super().start(on_step)
         api = PdApi(self.cluster.pd_addresses)
         try:
-            for name in _STILL_PD:
+            for name in _SCHEDULE_LIMITS:
                 await api.change_setting(name, 0)
             await until_pd(api.moving_regions, lambda moving: not moving, _LAST_MOVES_S)
         except PdError as error:
@@ -113,9 +113,13 @@ class RequestSession(FuzzSession):
 
         A hang that no program repeats fails the search. The first such hang is tolerated if the search can go on.
         """
-        before = sum(each.programs for each in self._result.findings)
+        before = sum(finding.programs for finding in self._result.findings)
         await super()._seek_program(breakdown, shrinks=shrinks)
-        if breakdown.crash or self._stop.requested or sum(each.programs for each in self._result.findings) > before:
+        if (
+            breakdown.crash
+            or self._stop.requested
+            or sum(finding.programs for finding in self._result.findings) > before
+        ):
             return
         self._unproved_hangs += 1
         if not shrinks or not self._may_go_on():
@@ -127,8 +131,8 @@ class RequestSession(FuzzSession):
     async def _add_breakdown(self, finding: FuzzFinding) -> None:
         """Record the finding of a crash or a hang. With ``--against``, first run its program on the unaffected build.
 
-        The search stops both clusters at the first breakdown, so that build may have the same bug without having met
-        it.
+        The search stops both clusters at the first breakdown, so the unaffected build may have the same bug, and
+        just not have reached it.
         """
         first, second = self._watched.breakdowns[0], None
         if self._result.against and not self._stop.requested:
@@ -163,24 +167,24 @@ class RequestSession(FuzzSession):
             super()._work(program)
 
     def _record(self, traces: Sequence[Trace | None]) -> None:
-        """Record only the programs that show something: all would take hundreds of megabytes in an hour."""
-        super()._record([each for each in traces if each and violations_in(each)])
+        """Record only the programs with a violation: all programs would take hundreds of megabytes in an hour."""
+        super()._record([trace for trace in traces if trace and violations_in(trace)])
 
     def _is_explained(self, breakdown: Breakdown) -> bool:
         """Return whether a crash or a hang needs no search for its program, as when an earlier cluster had it too."""
         findings = self._result.findings
         if breakdown.crash:
-            earlier = (each.listed_as().signature for each in findings if each.anomaly == CRASH)
-            known = {*earlier, *(each.signature for each in self._earlier.all_crashes())}
+            earlier = (finding.listed_as().signature for finding in findings if finding.anomaly == CRASH)
+            known = {*earlier, *(crash.signature for crash in self._earlier.all_crashes())}
             return super()._is_explained(breakdown) or Crash.of(breakdown.crash).signature in known
         assert breakdown.trace is not None
         hang, kinds = broken_promise(breakdown.trace.outcomes), breakdown.trace.program.kinds
         return any(
             hang
-            and (each.violation.rule, each.violation.facts) == (hang.rule, hang.facts)
-            and each.trace.program.kinds - BASIC <= kinds
-            for each in findings
-            if each.trace.against or (each.violation.about == OTHER_BUILD) == breakdown.of_other
+            and (finding.violation.rule, finding.violation.facts) == (hang.rule, hang.facts)
+            and finding.trace.program.kinds - BASIC <= kinds
+            for finding in findings
+            if finding.trace.against or (finding.violation.about == OTHER_BUILD) == breakdown.of_other
         )
 
     async def _left_out(self) -> dict[str, str]:

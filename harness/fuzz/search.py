@@ -45,7 +45,8 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
     def explore(self, limit_s: float) -> None:
         """Draw and judge programs until the time has passed; then shrink the failures, for a quarter of that time.
 
-        The search makes room for that if it has found something in time. A continued search shrinks first.
+        If failures wait, the search stops drawing early, so that shrinking fits the limit. A continued search shrinks
+        first.
         """
         self.resumed, self._has_drawn = None, False
         is_first, self._end_s = self._end_s == math.inf, self.age_s + limit_s
@@ -66,11 +67,11 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
 
     def _resume_breakdown(self) -> None:
         """Bring a server down again with a partly shrunk program, so that the session goes on shrinking it."""
-        for each in self._shrunk():
-            is_breakdown = each.anomaly == CRASH or (each.anomaly == STUCK and each.trace.program.requests)
-            if is_breakdown and each.partly_shrunk and self.shrink_left_s and not self.must_stop():
-                self.run([each.trace.program])
-                self.resumed = each if self.must_stop() else None
+        for finding in self._shrunk():
+            is_breakdown = finding.anomaly == CRASH or (finding.anomaly == STUCK and finding.trace.program.requests)
+            if is_breakdown and finding.partly_shrunk and self.shrink_left_s and not self.must_stop():
+                self.run([finding.trace.program])
+                self.resumed = finding if self.must_stop() else None
 
     def add_breakdown(self, finding: FuzzFinding) -> None:
         """Add the finding of a crash or a hang. It takes the place of ``resumed``, unless that is shorter."""
@@ -88,7 +89,7 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
         return self._end_s - self.age_s - (min(self._reserve_s, self.shrink_left_s) if self._waiting else 0)
 
     def draw(self, worker: Worker) -> Callable[[], list[Trace | None]] | None:
-        """Draw the next batch of programs. The first one begins in any case."""
+        """Draw the next batch of programs. The first batch runs even if no time is left."""
         del worker
         if self._has_drawn and self._left_s() <= 0:
             return None
@@ -104,10 +105,10 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
         programs = draw_programs(tally.seed << 32 | tally.drawn - 1, size, tally.result.left_out)
         if tally.given.get("extremes"):
             stream = Streams(tally.seed)("edges", tally.drawn)
-            programs = [with_edges(each, stream, tally.result.left_out) for each in programs]
+            programs = [with_edges(program, stream, tally.result.left_out) for program in programs]
         if tally.given.get("change-feed"):
             stream = Streams(tally.seed)("subscriptions", tally.drawn)
-            programs = [with_subscriptions(each, stream) for each in programs]
+            programs = [with_subscriptions(program, stream) for program in programs]
         return programs
 
     def is_batch_over(self) -> bool:
@@ -140,9 +141,9 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
         """Run a program several times, and make a finding of each rule that it breaks."""
         traces = self._count((self.run_with_faults or self.run)([program] * REPETITIONS))
         if self.run_with_faults and any(outcome.stuck for trace in traces for outcome in trace.outcomes):
-            traces = [each for each in traces if not any(outcome.stuck for outcome in each.outcomes)]
+            traces = [trace for trace in traces if not any(outcome.stuck for outcome in trace.outcomes)]
             traces += self._count(self.run([program] * REPETITIONS))  # a fault excuses a call that waits
-        failures = [(each, violation) for each in traces for violation in self._violations_to_repeat(each, traces)]
+        failures = [(trace, violation) for trace in traces for violation in self._violations_to_repeat(trace, traces)]
         seen = set()
         for trace, violation in failures:
             shown = sum(other.likeness == violation.likeness for _, other in failures)

@@ -1,4 +1,4 @@
-"""One use of ``fuzz``: starts the cluster and the interpreters, lets the search use them, and keeps its findings."""
+"""One session of ``fuzz``: starts the cluster and the interpreters, runs the search on them, and keeps the findings."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ class FuzzSession:
             if not self._tally.drawn:  # only now is it certain that a new folder stays
                 make_latest_beside(self._folder)
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:
-                set_hypothesis_home_dir(home)  # otherwise it leaves a folder in the current one
+                set_hypothesis_home_dir(home)  # otherwise Hypothesis writes into the working directory
                 self._connect(self._watched)
                 self._search.began = time.monotonic() - self._earlier.took_s
                 if program is None:
@@ -211,7 +211,7 @@ class FuzzSession:
             return traces
         probed = ProbedCluster(lambda: self.cluster.pd_addresses, self._access)
         confirmed = await confirm_lost_locks(traces, self._run_and_record, probed)
-        self._record([each for each in confirmed.values() if each.is_calm])  # their first lines lack the proof
+        self._record([trace for trace in confirmed.values() if trace.is_calm])  # their first lines lack the proof
         return [confirmed.get(at, trace) for at, trace in enumerate(traces)]
 
     async def _run_and_record(

@@ -1,7 +1,7 @@
 """Guesses the few steps of a program of single requests that bring a store down.
 
-A trial that crashes a store costs a new cluster, and one that does not is cheap. So the model of a store shrinks the
-program first: it keeps one of the last requests, and the state in which that request has met a key.
+A trial that crashes a store costs a new cluster, while any other trial is cheap. So the program first shrinks against
+the model of a store. It must keep one of its last requests, and the state in which that request has met a key.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorumquake.harness.records.fuzz.requests import LONG, Ask, Message
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 
 _LAST_REQUESTS: Final = 3  # the feed handles a request after its answer, so it may crash a little later
-_DEPTHS: Final = (1, 3)  # how many of a key's newest records stay alike
+_DEPTHS: Final = (1, 3)  # how many of a key's newest records the shorter program must preserve
 
 
 def shortcuts(trace: Trace) -> Iterator[Program]:
@@ -35,7 +35,9 @@ def shortcuts(trace: Trace) -> Iterator[Program]:
 
 
 def _shortest_with(program: Program, encounter: Hashable, depth: int) -> Program:
-    return shrink(program, lambda shorter: any(encounter in each for each in _encounters(shorter, depth)))[-1]
+    return shrink(program, lambda shorter: any(encounter in of_request for of_request in _encounters(shorter, depth)))[
+        -1
+    ]
 
 
 def _encounters(program: Program, depth: int) -> list[list[Hashable]]:
@@ -59,4 +61,4 @@ def _encounters(program: Program, depth: int) -> list[list[Hashable]]:
 
 def _state(row: Row, ts: int, depth: int) -> Hashable:
     writes = [*row.writes[:depth], *filter(None, [row.visible(ts)])]
-    return lock_state(row, ts), *((each.kind, each.commit_ts <= ts, each.value.endswith(LONG)) for each in writes)
+    return lock_state(row, ts), *((write.kind, write.commit_ts <= ts, write.value.endswith(LONG)) for write in writes)

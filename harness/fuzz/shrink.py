@@ -64,7 +64,7 @@ def without_step(program: Program, number: int) -> Program | None:
 
 
 def _edited(program: Program, edits: Sequence[_Edit], fails: Fails) -> Program:
-    """Return the program with as many of the edits as leave it failing."""
+    """Return the program with as many of the edits as possible, such that it still fails."""
     kept: list[_Edit] = []
     groups = [edits]
     while groups:

@@ -38,7 +38,7 @@ class Form(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def likeness(self) -> tuple[str, bool, str]:
-        """That of the violations which may belong to the finding."""
+        """The ``likeness`` of the violations that may belong to the finding."""
         return self.rule, self.by_library, self.about
 
 
@@ -63,10 +63,10 @@ class FuzzTally(Tally, kw_only=True):
     schema_version: Literal[7] = 7
 
     def __post_init__(self) -> None:
-        shrunk = sum(each.is_shrunk for each in self.result.findings)
+        shrunk = sum(finding.is_shrunk for finding in self.result.findings)
         if any(form.finding >= shrunk for form in self.forms):
             raise ValueError("a form belongs to no finding")
-        if any(len(each.outcomes) != len(each.program.steps) + 1 for each in self.unshrunk):
+        if any(len(trace.outcomes) != len(trace.program.steps) + 1 for trace in self.unshrunk):
             raise ValueError("a program lacks outcomes")
 
 
@@ -115,4 +115,4 @@ def read_result(folder: Path) -> FuzzResult:
 
 
 def _progress(result: FuzzResult) -> tuple[int, list[str]]:
-    return result.drawn, [each.signature for each in result.findings]
+    return result.drawn, [finding.signature for finding in result.findings]

@@ -72,7 +72,7 @@ class Triage:
         """Count ``new`` for an equal earlier finding, or else keep ``new``. Return the finding that stays."""
         findings = self.tally.result.findings
         key = new.listed_as().key
-        if earlier := next((each for each in findings if each.listed_as().key == key), None):
+        if earlier := next((finding for finding in findings if finding.listed_as().key == key), None):
             earlier.programs += 1
             return earlier
         findings.append(new)
@@ -95,7 +95,7 @@ class Triage:
         known bug only if its trace proves that bug.
         """
         failure = self._finding(trace, violation)
-        if self._spare(failure):
+        if self._count_without_shrinking(failure):
             return
         match = failure.match
         shrunk = self._shrunk()
@@ -110,24 +110,24 @@ class Triage:
             self._try_without(trace.program, finding.trace.program.kinds & trace.program.kinds)
 
     def _shrunk(self) -> list[FuzzFinding]:
-        return [each for each in self.tally.result.findings if each.is_shrunk]
+        return [finding for finding in self.tally.result.findings if finding.is_shrunk]
 
-    def _spare(self, failure: FuzzFinding) -> bool:
+    def _count_without_shrinking(self, failure: FuzzFinding) -> bool:
         """Count a failure at once if shrinking would show nothing new. Return whether the failure is counted.
 
         The proof of a known bug includes that the model finds nothing else wrong in the program.
         """
         trace, violation = failure.trace, failure.violation
-        same = [each for each in self.tally.result.findings if failure.match and each.match == failure.match]
-        if shrunk := next((each for each in same if each.is_shrunk), None):
+        same = [finding for finding in self.tally.result.findings if failure.match and finding.match == failure.match]
+        if shrunk := next((finding for finding in same if finding.is_shrunk), None):
             shrunk.programs += 1
         elif self.policy.excuses(failure):
-            self._keep_long(trace, violation)
+            self._keep_unshrunk(trace, violation)
             if not failure.match and (rest := without_step(trace.program, violation.steps[0])):
                 self._judge(self.run([rest]))  # the model reports only the first wrong call
         elif failure.match and (self.policy.spares_known(failure) or self.policy.accepts(failure)):
             if same or self._is_confirmed(trace, violation):
-                self._keep_long(trace, violation)
+                self._keep_unshrunk(trace, violation)
             else:
                 (self._postpone if self.must_stop() else self._drop)(trace, violation)
         elif failure.match and self.policy.accepts(self._finding(trace, violation, repeated=_TRIALS)):
@@ -149,7 +149,7 @@ class Triage:
         """Run a program ``times`` times; return the runs that break the rule of ``like``, and the number that ended."""
         traces = [trace for trace in self.run([program] * times) if trace]
         alike = (next(((t, v) for v in self._violations(t) if v.likeness == like.likeness), None) for t in traces)
-        return [each for each in alike if each], len(traces)
+        return [failure for failure in alike if failure], len(traces)
 
     def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> Failure | None:
         """Return a failed run of a program if it fails often enough to replace a larger one."""
@@ -157,7 +157,7 @@ class Triage:
         return failures[0] if len(failures) >= (RELIABLE if is_reliable else 1) else None
 
     def _is_confirmed(self, trace: Trace, violation: Violation) -> bool:
-        """Return whether a failure is a finding as it stands. Only repetitions prove a stuck call."""
+        """Return whether a failure is a finding even without shrinking. Only repetitions prove a stuck call."""
         return not violation.needs_repeats or self._fails_reliably(trace, violation)
 
     def _shrink(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
@@ -190,7 +190,7 @@ class Triage:
         forms = shrink(trace.program, fails)
         example, is_cut = examples[forms[-1]], self.age_s > found_s + SHRINK_S
         again, times = ([], 0) if is_due() else self._failures(forms[-1], violation, REPETITIONS)
-        if not times:  # a later turn goes on from the shortest program, unless that has slipped to a known bug
+        if not times:  # shrinking continues later from the shortest program, unless that shows another known bug
             kept = example if self._finding(*example).match == failure.match else (trace, violation)
             if violation.needs_repeats:
                 self._confirmed.add(kept[0].program)
@@ -213,7 +213,7 @@ class Triage:
     def _postpone(self, trace: Trace, violation: Violation) -> None:
         """Let a failed program wait to be shrunk. It is a finding meanwhile, unless it could not be confirmed."""
         failure = self._finding(trace, violation)
-        if trace.program in self._confirmed or self._long(failure.listed_as().key):
+        if trace.program in self._confirmed or self._unshrunk_finding(failure.listed_as().key):
             self.add(failure)
         elif self._is_confirmed(trace, violation):
             self._confirmed.add(trace.program)
@@ -233,42 +233,48 @@ class Triage:
             alike.append((failure.trace, failure.violation))
             self.tally.unshrunk.append(failure.trace)
 
-    def _keep_long(self, trace: Trace, violation: Violation) -> None:
-        """Make a finding of a program that this search need not shrink. A continued one may have other options."""
+    def _keep_unshrunk(self, trace: Trace, violation: Violation) -> None:
+        """Make a finding of a program that this search need not shrink. A continued search may shrink it."""
         self.add(self._finding(trace, violation))
         self.tally.unshrunk.append(trace)
 
-    def _long(self, key: Key) -> FuzzFinding | None:
+    def _unshrunk_finding(self, key: Key) -> FuzzFinding | None:
         findings = self.tally.result.findings
-        return next((each for each in findings if not each.is_shrunk and each.listed_as().key == key), None)
+        return next((finding for finding in findings if not finding.is_shrunk and finding.listed_as().key == key), None)
 
     def shrink_waiting(self) -> None:
         """Shrink the programs that wait, as far as ``shrink_left_s`` allows; broken promises come first."""
         self._shrinks_until_s = self.age_s + min(self.shrink_left_s, self.policy.deadline - time.monotonic())
         for key in sorted(self._waiting, key=lambda key: bool(failing_option(key[0]))):
-            if self._may_shrink() or not self._long(key):  # without a finding, they still need their confirmation
-                self._take_up(key)
+            # Failures without a finding still need their confirmation.
+            if self._may_shrink() or not self._unshrunk_finding(key):
+                self._shrink_group(key)
         self.shrink_left_s = max(0.0, self._shrinks_until_s - self.age_s)
         self._shrinks_until_s = -math.inf
 
-    def _take_up(self, key: Key) -> None:
-        """Replace a finding that is not shrunk by those of its programs. Count the others for the first of these."""
-        failures = sorted(self._waiting.pop(key), key=lambda each: len(each[0].program.steps))
+    def _shrink_group(self, key: Key) -> None:
+        """Shrink the waiting programs of one unshrunk finding, and replace that finding by the results.
+
+        The programs for which no time is left count for the first resulting finding.
+        """
+        failures = sorted(self._waiting.pop(key), key=lambda failure: len(failure[0].program.steps))
         findings, likeness = self.tally.result.findings, failures[0][1].likeness
         uncounted = 0
-        if long := self._long(key):
-            findings.remove(long)
-            uncounted = long.programs
-        heir = None
+        if unshrunk := self._unshrunk_finding(key):
+            findings.remove(unshrunk)
+            uncounted = unshrunk.programs
+        successor = None
         for trace, violation in failures:
             self.tally.unshrunk.remove(trace)
-            if not heir or self._may_shrink():
+            if not successor or self._may_shrink():
                 self._examine_again(trace, violation)
                 uncounted -= 1
-            alike = (each for each in findings if each.violation.likeness == likeness and each.match == key[2])
-            heir = next(alike, None)
-        if heir:
-            heir.programs += max(0, uncounted)
+            alike = (
+                finding for finding in findings if finding.violation.likeness == likeness and finding.match == key[2]
+            )
+            successor = next(alike, None)
+        if successor:
+            successor.programs += max(0, uncounted)
 
     def _examine_again(self, trace: Trace, violation: Violation) -> None:
         self._triage(trace, violation)

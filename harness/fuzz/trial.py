@@ -36,8 +36,8 @@ class ProgramTrial(Trial):
         accepted: the entries of ``--known``, whose file another machine may lack.
         will_move: whether the trial is a round of ``explore``, which moves the folder. The files then name each other
             by relative paths, and the trial keeps near its time limit.
-        left_s: the time until that search must end.
-        saved_s: the time that it has left for shrinking.
+        left_s: the time until ``explore`` must end.
+        saved_s: the time that ``explore`` has left for shrinking.
     """
 
     file: Path | None
@@ -80,14 +80,14 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
     """Return the outcome of ``fuzz``, with the findings that cause its exit code."""
     code = ExitCode(result.exit_code)
     listed = result.listed()
-    findings = [each.finding for each in listed if each.code == code != ExitCode.VALID]
+    findings = [entry.finding for entry in listed if entry.code == code != ExitCode.VALID]
     if code == ExitCode.ENVIRONMENT:
         findings = [failure_finding(result.failure)]
     elif not findings and code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
         findings = [Finding(UNKNOWN, result.headline, result.headline)]
-    findings += [each.finding for each in listed if each.finding.only_reported]
-    summary = " ".join(each.finding.summary for each in listed) or f"Programs: {fuzz_facts(result)['programs']}."
-    anomalies = [each.finding.name for each in listed]
+    findings += [entry.finding for entry in listed if entry.finding.only_reported]
+    summary = " ".join(entry.finding.summary for entry in listed) or f"Programs: {fuzz_facts(result)['programs']}."
+    anomalies = [entry.finding.name for entry in listed]
     return RunOutcome(
         code,
         result.folder,

@@ -17,7 +17,7 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.reports.fuzz.crash import Crash
 
-_LOOK_EVERY_S: Final = 1.0
+_POLL_EVERY_S: Final = 1.0
 
 
 class Breakdown(NamedTuple):
@@ -39,7 +39,9 @@ class Breakdown(NamedTuple):
 
     def describe(self) -> str:
         """Say what happened, in a sentence without a full stop."""
-        return self.crash.describe() if self.crash else f"a store{OF_OTHER * self.of_other} did not complete a request"
+        if self.crash:
+            return self.crash.describe()
+        return f"a store{OF_OTHER if self.of_other else ''} did not complete a request"
 
 
 class WatchedCluster:
@@ -62,7 +64,7 @@ class WatchedCluster:
     @property
     def breakdowns(self) -> list[Breakdown]:
         """The crashes, or else the hangs. Only single requests can show that a store hangs."""
-        return [Breakdown(each) for each in self.crashes]
+        return [Breakdown(crash) for crash in self.crashes]
 
     async def start(self, on_step: OnStep = ignore_step) -> None:
         """Start the cluster, with a region for each lane. Raises EnvironmentFailure."""
@@ -89,29 +91,31 @@ class WatchedCluster:
         running = asyncio.ensure_future(self.interpreters.run(programs, lambda: must_stop() or bool(self.failure)))
         try:
             while True:
-                done, _ = await asyncio.wait([running], timeout=_LOOK_EVERY_S)
-                await self.look()
+                done, _ = await asyncio.wait([running], timeout=_POLL_EVERY_S)
+                await self.poll_exits()
                 if done:
                     self.failure = self.failure or self.interpreters.failure
                     return running.result()
         finally:
             running.cancel()
 
-    async def look(self) -> None:
-        """Ask which servers have ended by themselves, and update ``crashes``, ``suspects`` and ``failure``."""
+    async def poll_exits(self) -> None:
+        """Ask which servers have exited unexpectedly, and update ``crashes``, ``suspects`` and ``failure``."""
         try:
             exits = await self.cluster.find_exits(self._began_ns) or ()
         except EnvironmentFailure as error:
             self.failure = str(error)
             return
-        crashes = [each for each in exits if each.cause == "crash" and not _waits_for_pd(each)]
+        crashes = [
+            server_exit for server_exit in exits if server_exit.cause == "crash" and not _waits_for_pd(server_exit)
+        ]
         if crashes and not self.crashes:
             self.suspects = self.interpreters.latest_programs()
             self.interpreters.abort()  # client-go would send the fatal request to the next leader
         self.crashes = crashes
-        for each in exits:
-            if each.cause != "crash" and not each.recovered and not _waits_for_pd(each):
-                self.failure = Crash.of(each).sentence
+        for server_exit in exits:
+            if server_exit.cause != "crash" and not server_exit.recovered and not _waits_for_pd(server_exit):
+                self.failure = Crash.of(server_exit).sentence
 
 
 def _waits_for_pd(ended: ServerExit) -> bool:

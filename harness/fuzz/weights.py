@@ -40,7 +40,7 @@ class FuzzWeights(NamedTuple):
     # Programs whose keys have old records, and how many runs of them. Each run costs ten writes.
     history_percent: int = 20
     histories: range = range(1, 4)
-    # The chance of each sort of argument of --extremes. Half of the programs have none, because they cost time.
+    # The chance of each kind of argument of --extremes. Half of the programs have none, because they cost time.
     edge_percent: int = 10
     # The chance that --change-feed follows a written key from the first step. A later scan meets open locks.
     early_subscription_percent: int = 60

@@ -15,8 +15,8 @@ from quorumquake.harness.fuzz.requests.draw import draw_batch
 from quorumquake.harness.records.fuzz.steps import Program
 from quorumquake.harness.system.children import Child
 
-_EVENTS_IN: Final = 25  # one of so many programs
-_NICENESS: Final = 10  # the stores come first
+_EVENTS_IN: Final = 25  # one in 25 programs has events of the store
+_NICENESS: Final = 10  # the stores need the CPU more
 _ALLOCATIONS: Final = 100_000  # between two garbage collections, which would take a tenth of the time
 
 

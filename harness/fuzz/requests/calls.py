@@ -1,4 +1,4 @@
-"""Decides which kinds of single requests the builds get: only those that each of them certainly has."""
+"""Decides which kinds of single requests the builds get: only the kinds that every build certainly has."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def left_out(versions: Sequence[str], vouched: Collection[str], *, replicas: int
     if any(map((known := shipped_findings()["unprotected-rollback"]).affects, versions)):
         reasons["wait"] = f"a rollback without a record can stop the resolved timestamp: {known.link}"
     # The clients avoid this bug by resolving the locks in memory, so a scan must show them.
-    if older := [each for each in versions if is_older(each, SCANS_MEMORY_LOCKS_SINCE)]:
+    if older := [version for version in versions if is_older(version, SCANS_MEMORY_LOCKS_SINCE)]:
         reasons[FLASHBACK_IN_MEMORY] = f"it can hang on TiKV {older[0]}: {shipped_findings()['stuck-flashback'].link}"
     if replicas == 1:
         reasons["change-leader"] = "it needs --kv 3"
@@ -37,5 +37,5 @@ def lacking_fields(versions: Collection[str]) -> tuple[str, ...]:
     """
     if len(set(versions)) == 1:
         return ()
-    named = (name for name in FIELDS_SINCE if not all(has_call(each, name, FIELDS_SINCE) for each in versions))
+    named = (name for name in FIELDS_SINCE if not all(has_call(version, name, FIELDS_SINCE) for version in versions))
     return (*named, UNKNOWN_FIELD)

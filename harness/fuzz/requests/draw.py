@@ -1,6 +1,6 @@
 """Draws a program of single requests: a few clients on a few keys, and what happens between their requests.
 
-Each program goes without a drawn part of the kinds, so that the others meet more often.
+Each program omits some random kinds of steps, so that the remaining kinds meet more often (swarm testing).
 """
 
 from __future__ import annotations
@@ -73,7 +73,9 @@ def draw_batch(
         candidates.append(
             _draw(stream, without, settings, ["safe-point"] if with_events > 1 and not number else events)
         )
-    return [each.program for each in candidates[:with_events]] + rarest(candidates[with_events:], size - with_events)
+    return [candidate.program for candidate in candidates[:with_events]] + rarest(
+        candidates[with_events:], size - with_events
+    )
 
 
 def draw_program(
@@ -107,55 +109,61 @@ def _draw(stream: Stream, left_out: Collection[str], settings: Collection[str], 
 
 
 def _interleave(sketch: Sketch, active: list[Script], writers: int, events: list[str]) -> None:
-    """Let the clients take their steps in a drawn order. A client that has the turn often keeps it."""
+    """Let the clients take their steps in a drawn order. A client often takes several steps in a row."""
     stream = sketch.stream
-    switches, deaths, looks = stream.choice((15, 40, 80)), stream.choice((0, 3, 7)), stream.choice((3, 3, 25))
+    switch_percent, death_percent, records_percent = (
+        stream.choice((15, 40, 80)),
+        stream.choice((0, 3, 7)),
+        stream.choice((3, 3, 25)),
+    )
     current: Script | None = None
     plain_writers = writers - stream.choice(_COMPUTING_WRITERS)
     while (active or writers) and len(sketch.steps) < MOST_STEPS:
-        if writers and (not active or (len(active) < _MOST_AT_ONCE and sketch.percent(_eagerness(sketch)))):
+        if writers and (not active or (len(active) < _MOST_AT_ONCE and sketch.percent(_new_writer_percent(sketch)))):
             sketch.without |= {*COMPUTED, _HISTORIES} if writers == plain_writers else set()
             active.append(current := scripts.writer(sketch))
             writers -= 1
-        elif len(active) <= _MOST_AT_ONCE and sketch.percent(_curiosity(sketch)):
+        elif len(active) <= _MOST_AT_ONCE and sketch.percent(_new_reader_percent(sketch)):
             active.append(current := scripts.reader(sketch) if sketch.percent(80) else scripts.janitor(sketch))
-        elif current not in active or sketch.percent(switches):
+        elif current not in active or sketch.percent(switch_percent):
             current = stream.choice(active)
         assert current is not None
         before = sketch.requests
-        if (step := next(current, False)) is False or (sketch.world.sent and sketch.percent(deaths)):
+        if (step := next(current, False)) is False or (sketch.world.sent and sketch.percent(death_percent)):
             active.remove(current)
         elif isinstance(step, Step):
             sketch.add(step)
         if sketch.requests > before:
-            _between(sketch, looks)
+            _draw_between_steps(sketch, records_percent)
             if events and sketch.percent(5):
                 _event(sketch, events.pop())
     for event in events:
         _event(sketch, event)
 
 
-def _eagerness(sketch: Sketch) -> int:
+def _new_writer_percent(sketch: Sketch) -> int:
     """Return the chance of a new writer. It is high when its start would equal a commit that the store has computed."""
     commits = (client.commit.ts for client in sketch.world.clients.values() if client.commit)
     return 45 if sketch.world.clock + 1 in commits else 12
 
 
-def _curiosity(sketch: Sketch) -> int:
+def _new_reader_percent(sketch: Sketch) -> int:
     """Return the chance of a new reader. It is high while a reader can meet a lock."""
     plans = [client.commit for client in sketch.world.clients.values() if client.commit]
-    return 14 if any(plan.open - plan.missing for plan in plans) else 4 * bool(plans)
+    if not plans:
+        return 0
+    return 14 if any(plan.open - plan.missing for plan in plans) else 4
 
 
-def _between(sketch: Sketch, looks: int) -> None:
+def _draw_between_steps(sketch: Sketch, records_percent: int) -> None:
     """Draw the steps between the clients' turns, such as late requests, ticks, garbage collection and flashbacks.
 
-    ``looks`` is the chance, in percent, of a step that reads MVCC records.
+    ``records_percent`` is the chance, in percent, of a step that reads MVCC records.
     """
     world, stream = sketch.world, sketch.stream
     if world.held and sketch.percent(10):
         _deliver(sketch)
-    if world.written and sketch.may("records", looks):
+    if world.written and sketch.may("records", records_percent):
         sketch.add(Step(0, "records", stream.choice(sketch.rows)))
     if sketch.may("by-start", 1):
         sketch.add(Step(0, "records", "", "by-start", sketch.moment()[1]))
@@ -166,7 +174,7 @@ def _between(sketch: Sketch, looks: int) -> None:
     for call, chance in (("collect", 1), ("flashback", 3)):
         if sketch.may(call, chance):
             sketch.add(Step(0, call, "", *sketch.moment()))
-    _follow(sketch)
+    _draw_feed_steps(sketch)
 
 
 def _at_once(sketch: Sketch, script: Script) -> None:
@@ -174,7 +182,7 @@ def _at_once(sketch: Sketch, script: Script) -> None:
         sketch.add(step)
 
 
-def _follow(sketch: Sketch) -> None:
+def _draw_feed_steps(sketch: Sketch) -> None:
     """Begin and end subscriptions, and let their resolved timestamps advance."""
     world, stream = sketch.world, sketch.stream
     if len(world.subscriptions) < _MOST_AT_ONCE - 1 and sketch.may("subscribe", 4 if world.subscriptions else 10):
@@ -182,7 +190,7 @@ def _follow(sketch: Sketch) -> None:
     if world.subscriptions and sketch.percent(2):
         sketch.add(Step(stream.choice(list(world.subscriptions)), "unsubscribe"))
     # A resolved timestamp can be wrong only while a transaction has its commit timestamp, and still holds locks.
-    is_committing = any(each.commit and each.commit.ts and each.commit.open for each in world.clients.values())
+    is_committing = any(client.commit and client.commit.ts and client.commit.open for client in world.clients.values())
     may_wait = world.subscriptions and "wait" not in world.used
     if may_wait and (sketch.has_marked_commit or sketch.may(_ANY_WAIT, 25 if is_committing else 2)):
         sketch.add(Step(0, "wait"))
@@ -199,7 +207,7 @@ def _subscribe(sketch: Sketch) -> None:
     keys = KEYS if sketch.percent(60) else sketch.some(sketch.rows + INDEX)
     moment, of = sketch.moment() if sketch.percent(30) else (sketch.flags({"from-now": 25}), 0)
     flags = sketch.flags({"filter-loop": 25, "wide": 50}, moment)
-    if sketch.may("brief", 30):  # mostly another subscriber follows, and meets what that one has left
+    if sketch.may("brief", 30):  # usually a second subscriber follows, and meets what the brief one has left
         sketch.add(Step(sketch.new_number(), "subscribe", keys, sketch.flags({}, flags, "brief"), of))
         if sketch.percent(25):
             return
@@ -212,11 +220,11 @@ def _event(sketch: Sketch, call: str) -> None:
     if call == "safe-point":
         sketch.add(Step(0, call, "", *sketch.moment()))
     elif call != "split":
-        sketch.add(Step(0, call, "", sketch.flags({"bottommost": 50 * (call == "compact")})))
+        sketch.add(Step(0, call, "", sketch.flags({"bottommost": 50 if call == "compact" else 0})))
 
 
 def _finish(sketch: Sketch) -> None:
-    """Deliver most of the held requests, and look at the result in several ways."""
+    """Deliver most of the held requests, and read the result in several ways."""
     world = sketch.world
     while world.held and sketch.percent(85):
         _deliver(sketch)

@@ -1,4 +1,4 @@
-"""How a step of single requests becomes plainer. The shrinker tries these; the clients skip what is unlawful."""
+"""The edits by which the shrinker simplifies a program of single requests. The clients skip any unlawful step."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def plainer_request(step: Step) -> Iterator[Step]:
     if len(flags) > 1:
         yield replace(step, mode="")
     for flag in flags:
-        yield replace(step, mode=" ".join(each for each in flags if each != flag))
+        yield replace(step, mode=" ".join(other for other in flags if other != flag))
     if step.call in ("scan", "batch-get"):
         yield from (Step(step.txn, "get", key) for key in step.keys)
     if len(step.keys) > 1:

@@ -21,8 +21,8 @@ from quorumquake.harness.records.fuzz.request_steps import ALONE
 from quorumquake.harness.records.fuzz.requests import UNANSWERED, Ask, Message
 from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
 
-_FAILURES_IN_A_ROW: Final = 8  # if a region is away, each takes up to half a minute, and one follows the other
-_IN_A_REGION: Final = 200  # programs; some requests scan their whole region, and would get ever slower
+_FAILURES_IN_A_ROW: Final = 8  # while a region is unavailable, programs fail one by one, each within 30 s
+_IN_A_REGION: Final = 200  # programs per region; some requests scan the whole region, and would get ever slower
 
 
 class RequestLanes(Lanes):
@@ -30,12 +30,12 @@ class RequestLanes(Lanes):
 
     Attributes:
         last_trace: the requests of the program that ended last, also if it was cut short.
-        hung: those of the first program with a request that the store did not answer. It ends all programs.
+        hung: the trace of the first program with a request that the store did not answer. A hang ends all programs.
     """
 
     def __init__(self, executable: Path, cluster: Cluster, prefix: str, lanes: int) -> None:
         super().__init__(prefix, lanes)
-        self.borders = [each.encode() for each in (*self._prefixes, f"{prefix}~")]
+        self.borders = [border.encode() for border in (*self._prefixes, f"{prefix}~")]
         self._executable = executable
         self._cluster = cluster
         self._sender: Sender | None = None
@@ -52,8 +52,8 @@ class RequestLanes(Lanes):
         self._sender = Sender(command, self._environment, log)
 
     async def run(self, programs: Sequence[Program], must_stop: Callable[[], bool]) -> list[Trace | None]:
-        """Run the programs in order. One that changes the whole store waits until the earlier ones have ended."""
-        starts = [at for at, each in enumerate(programs) if not at or _must_wait(programs[at - 1], each)]
+        """Run the programs in order. A program that changes the whole store waits until the earlier ones have ended."""
+        starts = [at for at, program in enumerate(programs) if not at or _must_wait(programs[at - 1], program)]
         traces: list[Trace | None] = []
         for start, end in itertools.pairwise([*starts, len(programs)]):
             traces += await super().run(programs[start:end], must_stop)
@@ -63,7 +63,7 @@ class RequestLanes(Lanes):
         return _FAILURES_IN_A_ROW
 
     def latest_programs(self) -> list[Program]:
-        """Return the programs that have had the turn last, the latest first. One that hangs comes before all."""
+        """Return the programs that have had the turn last, the latest first. A hung program comes before all."""
         hung = [self.hung.program] if self.hung else []
         return list(dict.fromkeys([*hung, *reversed(self._store.latest), *super().latest_programs()]))
 
@@ -105,13 +105,13 @@ class RequestLanes(Lanes):
         The run that got furthest contains the request that brought the store down.
         """
         earlier = [self.last_trace] if self.last_trace and self.last_trace.program == trace.program else []
-        self.last_trace = max([*earlier, trace], key=lambda each: sum(len(outcome.sent) for outcome in each.outcomes))
+        self.last_trace = max([*earlier, trace], key=lambda run: sum(len(outcome.sent) for outcome in run.outcomes))
 
     async def _restart(self, address: str) -> Message:
         node = facilities_of(self._cluster).name_at(address)
         await self._cluster.faults.kill(node)
         await self._cluster.faults.start(node)
-        self._store.settings = {}  # it may have forgotten them
+        self._store.settings = {}  # the restarted store may have lost its settings
         return {}
 
     def abort(self) -> None:

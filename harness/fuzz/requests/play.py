@@ -20,7 +20,7 @@ def _tick(world: World, step: Step) -> Play[None]:
 
 
 def _set(world: World, step: Step) -> Play[None]:
-    require(world.settings.issuperset(flags_of(step)))  # they are in force from the beginning
+    require(world.settings.issuperset(flags_of(step)))  # ``open_world`` has applied the settings
     yield from ()
 
 

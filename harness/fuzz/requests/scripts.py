@@ -10,9 +10,9 @@ from quorumquake.harness.records.fuzz.request_steps import COMPUTED, INDEX, INDE
 from quorumquake.harness.records.fuzz.steps import Step
 
 _TRIES: Final = 3
-_FURTHER_KEYS: Final = (13, 13, 13, 260)  # TiKV treats more than 12 mutations apart, and works in batches of 256 keys
+_FURTHER_KEYS: Final = (13, 13, 13, 260)  # TiKV has another path for over 12 mutations, and batches of 256 keys
 _RECORDS: Final = (1, 7, 8, 9, 15, 16, 16, 17, 34)  # of a key; TiKV seeks instead of stepping after 8, 16 or 32
-_WAYS: Final = {"pessimistic": 55, "async": 55, "one-phase": 35, "causal": 35, "tight": 25, "long-ttl": 25}
+_MODES: Final = {"pessimistic": 55, "async": 55, "one-phase": 35, "causal": 35, "tight": 25, "long-ttl": 25}
 _TRAITS: Final = {"fast-assertions": 20, "strict-assertions": 20, "replicated": 12, "imported": 4}
 
 
@@ -20,14 +20,16 @@ def writer(sketch: Sketch) -> Script:
     """Lock, write and commit some keys."""
     who = sketch.new_number()
     is_pipelined = sketch.may("pipelined", 25) and "subscribe" not in sketch.world.used
-    yield Step(who, "begin", "", sketch.flags(_TRAITS, "pipelined") if is_pipelined else sketch.flags(_WAYS | _TRAITS))
+    yield Step(who, "begin", "", sketch.flags(_TRAITS, "pipelined") if is_pipelined else sketch.flags(_MODES | _TRAITS))
     client = sketch.world.clients[who]
     if sketch.percent(12):
         yield from _read(sketch, who)
     if is_pipelined:
         yield from _flush(sketch, who, client)
     else:
-        keys = sketch.some(sketch.rows[:-1] if sketch.may("shared-lock", 70) else sketch.rows)  # it may share the last
+        keys = sketch.some(
+            sketch.rows[:-1] if sketch.may("shared-lock", 70) else sketch.rows
+        )  # the last row is for shared locks
         if sketch.may("one-phase", 25 if client.is_pessimistic else 5):
             yield from _outdate(sketch, sketch.stream.choice(keys))
         if client.is_pessimistic:
@@ -41,7 +43,7 @@ def writer(sketch: Sketch) -> Script:
 
 
 def _outdate(sketch: Sketch, key: str) -> Script:
-    """Let others change a key after a transaction has begun, and perhaps cover that with a record without a value."""
+    """Let others change a key after a transaction has begun, and perhaps add a lock or rollback record on top."""
     yield Step(0, "versions", key, sketch.one_of("", "", "long", "delete"), 1)
     if sketch.percent(70):
         yield Step(0, "versions", key, sketch.one_of("lock-only", "rolled-back"), 1)
@@ -76,7 +78,7 @@ def _lock(sketch: Sketch, who: int, client: Client, keys: str) -> Script:
                 yield from settle(sketch, who)
     if client.locked and sketch.may("heartbeat", 12):
         yield from _heartbeat(sketch, who, "")
-    has_stragglers = any(each.client is client for each in sketch.world.held)  # one may take a lost lock's place
+    has_stragglers = any(held.client is client for held in sketch.world.held)  # one may replace a lost lock
     if client.locked and sketch.may("lose-lock", 60 if has_stragglers else 20):
         yield Step(who, "lose-lock", sketch.some([key for key in client.locked if key in ROWS]))
         if has_stragglers and sketch.percent(70):
@@ -86,8 +88,9 @@ def _lock(sketch: Sketch, who: int, client: Client, keys: str) -> Script:
 def _lock_group(sketch: Sketch, who: int, client: Client, keys: str, *, is_fair: bool) -> Script:
     further = _further_keys(sketch) if not is_fair else 0
     for _ in range(_TRIES + 1):
-        answers = sketch.one_of("", "values", "values", "existence", "absent", "lock-if-exists" * (len(keys) == 1))
-        flags = sketch.flags({"old-ts": 25, "waits": 20}, answers, "fair-lock" * is_fair, sketch.fault())
+        if_exists = "lock-if-exists" if len(keys) == 1 else ""
+        answers = sketch.one_of("", "values", "values", "existence", "absent", if_exists)
+        flags = sketch.flags({"old-ts": 25, "waits": 20}, answers, "fair-lock" if is_fair else "", sketch.fault())
         yield Step(who, "lock", keys, flags, further)
         yield from _wake(sketch, who, client)
         is_locked = keys[0] in client.locked
@@ -119,7 +122,7 @@ def _write(sketch: Sketch, who: int, client: Client, keys: str) -> Script:
             else sketch.one_of("", "", "", "", "delete", "lock-only", "insert", "check")
         )
         assertion = sketch.one_of("", "exists", "exists", "absent") if client.assertion_level != "Off" else ""
-        flags = sketch.flags({"long": 25, "index": 40 * (key == INDEXED)}, op, assertion)
+        flags = sketch.flags({"long": 25, "index": 40 if key == INDEXED else 0}, op, assertion)
         yield Step(who, "write", key, flags, _further_keys(sketch))
         if key not in client.buffer and key not in client.locked:
             yield Step(who, "write", key)
@@ -187,7 +190,7 @@ def reader(sketch: Sketch) -> Script:
 
 
 def historian(sketch: Sketch) -> Script:
-    """Give a key many records, and read at one of them. TiKV's readers change their ways at certain numbers."""
+    """Give a key many records, and read at one of them. TiKV's readers switch code paths at certain counts."""
     who, key = sketch.new_number(), sketch.stream.choice(sketch.rows)
 
     def versions(count: int) -> Step:
@@ -201,15 +204,14 @@ def historian(sketch: Sketch) -> Script:
 
 
 def _read(sketch: Sketch, who: int) -> Script:
-    client, keys = (
-        sketch.world.clients[who],
-        sketch.rows + INDEX * (INDEX in sketch.world.written or sketch.percent(20)),
-    )
+    client, keys = sketch.world.clients[who], sketch.rows
+    if INDEX in sketch.world.written or sketch.percent(20):
+        keys += INDEX
     call = "get" if "highest" in client.flags else sketch.one_of("get", "batch-get", "scan", "scan")
     level = sketch.one_of("read-committed", "check-ts") if sketch.percent(20) else ""
     if call == "scan":
         # A reverse scan misses the conflict behind many versions (docs/findings/reverse-scan-check.md).
-        has_many = sum(each.of for each in sketch.steps if each.call == "versions") > len(ROWS)
+        has_many = sum(earlier.of for earlier in sketch.steps if earlier.call == "versions") > len(ROWS)
         backwards = 0 if level == "check-ts" and has_many else 50
         flags, limit = (
             sketch.flags({"reverse": backwards, "key-only": 15}, level),
@@ -222,7 +224,7 @@ def _read(sketch: Sketch, who: int) -> Script:
     for _ in range(2):
         known = dict(client.met)
         yield step
-        if all(known.get(place) is each for place, each in client.met.items()):
+        if all(known.get(place) is inquiry for place, inquiry in client.met.items()):
             return
         yield from settle(sketch, who)
 
@@ -236,11 +238,13 @@ def janitor(sketch: Sketch) -> Script:
 
 
 def settle(sketch: Sketch, who: int) -> Script:
-    """Ask about the locks that a client has met since it last did, and resolve them if it may."""
+    """Let a client ask for the status of the locks that it has newly met, and resolve them if it may."""
     client = sketch.world.clients[who]
-    owners = {each.start: number for number, each in sketch.world.clients.items() if not each.is_reader}
-    new = [(key, each) for (key, _), each in client.met.items() if len(key) == 1 and each not in sketch.settled]
-    sketch.settled.update(each for _, each in new)
+    owners = {owner.start: number for number, owner in sketch.world.clients.items() if not owner.is_reader}
+    new = [
+        (key, inquiry) for (key, _), inquiry in client.met.items() if len(key) == 1 and inquiry not in sketch.settled
+    ]
+    sketch.settled.update(inquiry for _, inquiry in new)
     for key, inquiry in new:
         if (of := owners.get(inquiry.lock["lock_version"])) and sketch.percent(85):
             yield from _resolve(sketch, Step(who, "", key, "", of), inquiry)
@@ -248,7 +252,8 @@ def settle(sketch: Sketch, who: int) -> Script:
 
 def _resolve(sketch: Sketch, about: Step, inquiry: Inquiry) -> Script:
     def step(call: str, flags: str) -> Step:
-        return Step(about.txn, call, about.keys, sketch.flags({}, flags, sketch.fault() * sketch.percent(40)), about.of)
+        fault, has_fault = sketch.fault(), sketch.percent(40)
+        return Step(about.txn, call, about.keys, sketch.flags({}, flags, fault if has_fault else ""), about.of)
 
     is_patient = sketch.percent(45)
     for _ in range(2 * _TRIES):
@@ -263,7 +268,7 @@ def _resolve(sketch: Sketch, about: Step, inquiry: Inquiry) -> Script:
         is_patient = sketch.percent(30)
     if sketch.percent(80):
         wide = "unlock-region" if inquiry.is_pessimistic else "whole-region"
-        yield step("resolve", sketch.one_of("", "", wide, "primary" * (not inquiry.is_pessimistic)))
+        yield step("resolve", sketch.one_of("", "", wide, "" if inquiry.is_pessimistic else "primary"))
 
 
 def raw_client(sketch: Sketch) -> Script:
@@ -272,14 +277,8 @@ def raw_client(sketch: Sketch) -> Script:
         keys = sketch.some(ROWS) if sketch.percent(50) else sketch.stream.choice(ROWS)
         match call := sketch.stream.choice(("raw-put", "raw-put", "raw-get", "raw-delete", "raw-scan", "raw-swap")):
             case "raw-put":
-                yield Step(
-                    0,
-                    call,
-                    keys,
-                    sketch.flags(
-                        {"long": 20, "atomic": 40, "ttl": 35, "expiring": 5 * ("expiring" not in sketch.world.used)}
-                    ),
-                )
+                expiring = 0 if "expiring" in sketch.world.used else 5
+                yield Step(0, call, keys, sketch.flags({"long": 20, "atomic": 40, "ttl": 35, "expiring": expiring}))
             case "raw-get":
                 yield Step(0, call, keys, sketch.flags({"ttl": 40}))
             case "raw-delete":

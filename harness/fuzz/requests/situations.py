@@ -1,4 +1,4 @@
-"""Chooses among drawn programs those that reach rare situations, as the model of a store sees them.
+"""Chooses the drawn programs that reach rare situations in the model of a store.
 
 Drawing a program costs far less than running it. So a search draws several for each one that it runs.
 """
@@ -21,11 +21,11 @@ from quorumquake.harness.records.fuzz.steps import Program
 _OVERHEAD: Final = 400  # what a program costs besides its requests; it keeps the shortest ones from always winning
 _READ_COST: Final = 10  # in a store's CPU time, if each key of a request costs 1
 _WRITE_COST: Final = 25
-_DETAILS: Final = ("lock_info", "locks", "locked", "info", "events", "pairs", "kvs")  # the state of the key has these
-_OF_REGIONS: Final = ("KvResolveLock", "KVPessimisticRollback")  # unless they name keys
+_DETAILS: Final = ("lock_info", "locks", "locked", "info", "events", "pairs", "kvs")  # a key's state covers these
+_OF_REGIONS: Final = ("KvResolveLock", "KVPessimisticRollback")  # these apply to a whole region unless they name keys
 _MANY_RECORDS: Final = 8  # then TiKV seeks instead of stepping
-_BROAD_WORTH: Final = 12  # other situations
-_UNIT: Final = 1 << 20  # of a situation's worth, which stays a whole number
+_BROAD_WORTH: Final = 12  # a broad situation is worth 12 detailed ones
+_UNIT: Final = 1 << 20  # the worth of a new situation; large, so that its fractions stay integers
 
 
 class Candidate(NamedTuple):
@@ -48,9 +48,9 @@ class _Broad(msgspec.Struct, frozen=True):
 
 
 def keys_met(ask: Ask, stored: Collection[str]) -> list[str]:
-    """Return the first key of a request, and those of the stored ``KEYS`` that it names or has in its range."""
+    """Return the first key of a request, and the stored ``KEYS`` that the request names or has in its range."""
     request = ask.request
-    named = request.get("keys") or [each["key"] for each in request.get("mutations", ())]
+    named = request.get("keys") or [mutation["key"] for mutation in request.get("mutations", ())]
     low, high = sorted((request.get("start_key", ""), request.get("end_key", "")))
     if not named and ask.call in _OF_REGIONS:
         high = END
@@ -78,7 +78,7 @@ def situations_of(
         if len(request.get("mutations") or request.get("keys", ())) > 1:  # the keys of a request share their cursors
             yield ask.call, request.get("return_values"), before.visible() is None, newest
         if ask.call == "subscribe" or (has_feed and after is not before):
-            sources = frozenset(each.source for each in (*after.locks, *after.writes))
+            sources = frozenset(record.source for record in (*after.locks, *after.writes))
             yield ask.call, request.get("filter_loop"), sources
         if after is not before:
             yield ask.call, has_feed, lock, lock_state(after, ts), _newest(after, ts)
@@ -91,15 +91,15 @@ def marks_commit(before: Row, after: Row) -> bool:
     lock = before.exclusive
     if not lock or lock.kind not in CHANGES or after.locks:
         return False
-    return any(each.overlapped and each.commit_ts == lock.start_ts for each in after.writes)
+    return any(write.overlapped and write.commit_ts == lock.start_ts for write in after.writes)
 
 
 def _among_records(ask: Ask, ts: int, before: Row, after: Row) -> Iterator[_Broad]:
-    if any(each.commit_ts == ts != each.start_ts for each in before.writes):
+    if any(write.commit_ts == ts != write.start_ts for write in before.writes):
         yield _Broad(ask.call, "equal timestamps", before.writes[0].commit_ts == ts)
     if after is not before and (visible := before.visible()) and visible is not before.writes[0]:
         way = ask.request.get("return_values"), len(ask.request.get("mutations", ())) > 1
-        yield _Broad(ask.call, way, (before.writes[0].kind, visible.commit_ts > ts))  # it must look behind a record
+        yield _Broad(ask.call, way, (before.writes[0].kind, visible.commit_ts > ts))  # it must skip a record
     if "version" in ask.request and len(before.writes) >= _MANY_RECORDS:
         yield _Broad(ask.call, ask.request.get("reverse"), _depth(before, ts))
     if after is not before and (overlap := _overlap(after)) != _overlap(before):
@@ -120,14 +120,14 @@ def timestamp_of(request: Message) -> int:
 def shape_of(value: object, name: str = "") -> Hashable:
     """Return a request or an answer without its keys, values and numbers."""
     if isinstance(value, dict):
-        return frozenset((key, shape_of(each, key)) for key, each in value.items() if key not in _DETAILS)
+        return frozenset((key, shape_of(field, key)) for key, field in value.items() if key not in _DETAILS)
     if isinstance(value, list):
         return shape_of(value[0], name) if value else None
     return value if isinstance(value, str) and (name == "abort" or value[:1].isupper()) else None
 
 
 def lock_state(row: Row, ts: int) -> Hashable:
-    """Return the sort of a key's lock, and whether it belongs to the transaction that began at ``ts``."""
+    """Return the kind of a key's lock, and whether it belongs to the transaction that began at ``ts``."""
     if not row.locks:
         return None
     lock = row.lock_of(ts) or row.locks[0]
@@ -149,15 +149,15 @@ def _depth(row: Row, ts: int) -> Hashable:
 
     The result says whether many are newer, how many units are older, and whether the read is exactly at a unit's end.
     """
-    above = sum(each.commit_ts > ts for each in row.writes)
+    above = sum(write.commit_ts > ts for write in row.writes)
     runs, rest = divmod(len(row.writes) - above, _MANY_RECORDS)
-    return above >= _MANY_RECORDS, min(runs, 3), not rest and any(each.commit_ts == ts for each in row.writes)
+    return above >= _MANY_RECORDS, min(runs, 3), not rest and any(write.commit_ts == ts for write in row.writes)
 
 
 def _overlap(row: Row) -> Hashable:
     """Return the kinds of the records from the newest one down to a commit that also stands for a rollback."""
-    place = next((place for place, each in enumerate(row.writes) if each.overlapped), None)
-    return None if place is None else frozenset(each.kind for each in row.writes[:place])
+    place = next((place for place, write in enumerate(row.writes) if write.overlapped), None)
+    return None if place is None else frozenset(write.kind for write in row.writes[:place])
 
 
 def _newest(row: Row, ts: int) -> Hashable:
@@ -165,7 +165,7 @@ def _newest(row: Row, ts: int) -> Hashable:
         return None
     write = row.writes[0]
     order = "own" if write.start_ts == ts else (write.commit_ts > ts) - (write.commit_ts < ts)
-    return write.kind if write.kind != "Del" else "Put", order, any(each.overlapped for each in row.writes)
+    return write.kind if write.kind != "Del" else "Put", order, any(record.overlapped for record in row.writes)
 
 
 def rarest(candidates: Sequence[Candidate], count: int) -> list[Program]:

@@ -13,7 +13,7 @@ from quorumquake.harness.records.fuzz.request_steps import FAULTS, MOMENTS, ROWS
 from quorumquake.harness.records.fuzz.requests import Ask, Message
 from quorumquake.harness.records.fuzz.steps import Step
 
-# The steps of one client. It looks at the client's state before it yields the next one; None lets the others go on.
+# The steps of one client. A script reads the client's state before each step; None lets the other clients go on.
 Script = Iterator[Step | None]
 
 
@@ -26,7 +26,7 @@ class Sketch:
         situations: what these requests have met in the model.
         has_marked_commit: whether, since the last ``wait``, a rollback has ended a lock that the feed followed, and
             has only marked a commit. The feed must notice that, or its resolved timestamp stalls.
-        settled: the inquiries that their clients have taken up.
+        settled: the inquiries that a script has handled already.
     """
 
     def __init__(self, stream: Stream, without: Collection[str], settings: Collection[str]) -> None:
@@ -53,7 +53,8 @@ class Sketch:
             return False
         self.steps.append(step)
         self.requests += len(self.world.sent)
-        self.has_marked_commit &= step.call != "wait"
+        if step.call == "wait":
+            self.has_marked_commit = False
         return True
 
     def _answer(self, ask: Ask) -> Message:
@@ -62,7 +63,7 @@ class Sketch:
         answer = store.answer(ask)
         states = [(before, store.row(key)) for key, before in rows.items()]
         self.situations.update(situations_of(ask, answer, states, has_feed=bool(self.world.subscriptions)))
-        self.has_marked_commit |= bool(self.world.subscriptions) and any(marks_commit(*each) for each in states)
+        self.has_marked_commit |= bool(self.world.subscriptions) and any(marks_commit(*state) for state in states)
         self.cost += cost_of(ask, has_written=any(before is not after for before, after in states))
         return answer
 
@@ -80,7 +81,7 @@ class Sketch:
         return self.stream.chance(chance, 100)
 
     def may(self, kind: str, chance: int) -> bool:
-        """Return True with a probability of ``chance`` percent; never if the program goes without this kind of step."""
+        """Return True with a probability of ``chance`` percent; never if the program omits this kind of step."""
         return kind not in self.without and self.percent(chance)
 
     def flags(self, chances: Mapping[str, int], *fixed: str) -> str:

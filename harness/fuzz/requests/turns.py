@@ -2,7 +2,7 @@
 
 A store has one ``max_ts`` for all keys, from which it computes the timestamps of async and one-phase commits. So each
 stretch has timestamps of its own, and holds the *turn* while it may still need ``max_ts``. It then goes on beside the
-next stretch, whose timestamps are higher.
+next stretch, whose timestamps are higher. A stretch is the part of a program between two pauses.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, Ask, Messa
 from quorumquake.harness.records.fuzz.steps import Program, Step
 
 _SENDING: Final = 5  # stretches at a time; with more, each would be so slow that PD's time reaches it
-_LEAD_MS: Final = 25  # for each step, by which a program begins further ahead of PD
-_STEP_MS: Final = 6  # the most by which a step moves its program's time: the lifetime of a lock, and one
+_LEAD_MS: Final = 25  # a program begins this much further ahead of PD for each of its steps
+_STEP_MS: Final = 6  # the most by which a step moves its program's time: the lifetime of a lock, plus 1 ms
 _REMEMBERED: Final = 12  # turns; they cover the seconds until a crash is noticed
 
 
@@ -28,17 +28,17 @@ class Turns:
     """What the programs on one cluster share.
 
     Attributes:
-        door: held by a program whose events would still disturb a later one.
-        seats: one is held during each stretch.
+        admission: held by a program whose events would disturb later programs, so that none of them begins.
+        slots: limits the concurrent stretches; each holds one slot.
         floor_ms: a physical time above all timestamps that programs have used or reserved.
-        settings: those that the stores have.
+        settings: the current settings of the stores.
         latest: the programs that have had the turn last, in order.
         is_closed: whether the programs that wait for their turn must end.
     """
 
     def __init__(self, is_closed: Callable[[], bool]) -> None:
-        self.door = asyncio.Semaphore()
-        self.seats = asyncio.Semaphore(_SENDING)
+        self.admission = asyncio.Semaphore()
+        self.slots = asyncio.Semaphore(_SENDING)
         self.turn = asyncio.Semaphore()
         self.floor_ms = 0
         self.settings: Message = {}
@@ -63,7 +63,7 @@ class Visit:
         self._with_turn = steps_with_turn(program.steps)
         self._offset_ms = 0  # from the program's milliseconds to the real ones
         self._first_ms = 0  # of the next stretch
-        self._end_ms = 0  # of those that the stretch has reserved
+        self._end_ms = 0  # the end of the timestamps that the stretch has reserved
 
     async def ask(self, ask: Ask) -> Message:
         """Send a request, and return the answer as the program sees it. Raises Abandoned."""
@@ -77,29 +77,30 @@ class Visit:
         if ask.call == "pause":
             self._first_ms = after_pause(ask.request["clock"]) // MILLISECOND_TS
             self._pass_turn()
-            self._release(turns.seats)
+            self._release(turns.slots)
             if world.safe_point and self._disturbances == ["safe-point"]:
-                self._release(turns.door)  # later programs lie above it, and can use the seconds until it is in force
+                # Later programs lie above the safe point, so they can run until it is in force.
+                self._release(turns.admission)
         elif turns.turn in self._held:
             if world.taken >= self._with_turn:
                 self._pass_turn(self._program.steps[world.taken :])
-        elif turns.seats in self._held and world.clock // MILLISECOND_TS >= self._end_ms:
+        elif turns.slots in self._held and world.clock // MILLISECOND_TS >= self._end_ms:
             raise Abandoned("the program needed more timestamps than it had reserved")
         return await self._send(ask)
 
     def leave(self) -> None:
         """Let the other programs go on."""
         self._pass_turn()
-        self._release(self._turns.seats, self._turns.door)
+        self._release(self._turns.slots, self._turns.admission)
 
     async def _begin_stretch(self, ask: Ask) -> None:
         turns = self._turns
         if ask.call == "begin":
-            await self._acquire(turns.door)
+            await self._acquire(turns.admission)
             if not self._disturbances:
-                self._release(turns.door)
+                self._release(turns.admission)
         await self._acquire(turns.turn)
-        await self._acquire(turns.seats)
+        await self._acquire(turns.slots)
         if turns.is_closed():
             raise Abandoned("the program was aborted")
         turns.latest.append(self._program)
@@ -123,15 +124,15 @@ class Visit:
             turns.floor_ms = max(turns.floor_ms, self._offset_ms + self._end_ms)
             self._release(turns.turn)
 
-    async def _acquire(self, right: asyncio.Semaphore) -> None:
-        await right.acquire()
-        self._held.add(right)
+    async def _acquire(self, semaphore: asyncio.Semaphore) -> None:
+        await semaphore.acquire()
+        self._held.add(semaphore)
 
-    def _release(self, *rights: asyncio.Semaphore) -> None:
-        for right in rights:
-            if right in self._held:
-                self._held.remove(right)
-                right.release()
+    def _release(self, *semaphores: asyncio.Semaphore) -> None:
+        for semaphore in semaphores:
+            if semaphore in self._held:
+                self._held.remove(semaphore)
+                semaphore.release()
 
 
 def steps_with_turn(steps: Sequence[Step]) -> int:

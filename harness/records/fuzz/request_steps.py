@@ -1,4 +1,4 @@
-"""The words of a program of single requests: its keys, its calls and their flags.
+"""The vocabulary of a program of single requests: its keys, its calls and their flags.
 
 A step says what a client wants to do next, and not which bytes it sends. The client derives the request from the
 answers that it has had, and skips a step that the protocol forbids. So any subset of a program's steps is lawful.
@@ -12,14 +12,14 @@ from quorumquake.harness.records.fuzz.steps import Step
 
 ROWS: Final = "abcd"
 INDEXED: Final = "a"  # the row that has an index
-INDEX: Final = "x"  # the key of that index, which nobody locks and which is written only together with its row
+INDEX: Final = "x"  # the key of that index, which no client locks and which is written only together with its row
 KEYS: Final = ROWS + INDEX
 MOST_STEPS: Final = 400
 MOST_COUNT: Final = 300  # of a step's further keys or versions
 
 FAULTS: Final = ("held", "lost")  # the request is held back until a step ``late``; its answer is lost
 MOMENTS: Final = ("at-start", "at-commit", "before-commit")  # timestamps of the client ``of``
-OF_READERS: Final = ("highest", "at-latest", *MOMENTS)  # ``at-latest``: the newest timestamp that anybody has
+OF_READERS: Final = ("highest", "at-latest", *MOMENTS)  # ``at-latest``: the newest timestamp of any client
 FLASHBACK_IN_MEMORY: Final = "flashback with memory-locks"  # no kind, but a pair that a search can leave out
 SETTINGS: Final = ("pipelined-locks", "memory-locks", "gc-rounds", "no-old-value-cache")
 _MODES: Final = ("pessimistic", "pipelined", "async", "one-phase", "causal", "tight", "long-ttl")
@@ -87,7 +87,7 @@ FLAGS_OF_CALL: Final = {**OF_CLIENTS, **OF_SUBSCRIBERS, **OF_NOBODY}
 KINDS: Final = frozenset({*FLAGS_OF_CALL, *(flag for flags in FLAGS_OF_CALL.values() for flag in flags)})
 # The calls in whose steps ``of`` is a number of keys or versions. In all others, it names a client.
 COUNTED: Final = frozenset({"scan", "scan-lock", "lock", "write", "versions", "raw-scan"})
-BASIC: Final = frozenset({"begin", "write", "prewrite", "commit", "get", "set"})  # no search can do without these
+BASIC: Final = frozenset({"begin", "write", "prewrite", "commit", "get", "set"})  # --without cannot remove these
 NEVER_DRAWN: Final = frozenset({"overdue", "unforgiving"})  # these show known bugs
 COMPUTED: Final = frozenset({"async", "one-phase"})  # the commits whose timestamp the store computes from its max_ts
 ALONE: Final = frozenset({"safe-point", "restart"})  # these would disturb the programs that have begun
@@ -99,7 +99,7 @@ def flags_of(step: Step) -> list[str]:
 
 
 def further_keys(count: int) -> list[str]:
-    """Return keys that make a transaction large. They lie between the rows and the index."""
+    """Return filler keys, which make a transaction large. They lie between the rows and the index."""
     return [f"m{number:03}" for number in range(count)]
 
 

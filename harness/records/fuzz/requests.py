@@ -5,7 +5,7 @@ default values, and give enums by name. Nothing in them depends on when or where
 
 - **Keys** lack the prefix of their program. They lie between ``FIRST`` and ``END``.
 - **Values** are short texts. One that ends with ``LONG`` is padded, so that TiKV stores it apart from its record.
-- **Timestamps** are small. The thousands are the millisecond, and the rest is the logical part. ``HIGHEST`` is itself.
+- **Timestamps** are small. The thousands are the millisecond, and the rest is the logical part. ``HIGHEST`` stays.
 - **A field that our kvproto lacks** has its number as its name, such as ``#12``. It has the keys and timestamps of the
   program, also in nested messages. Any other content is only ``True``.
 

@@ -111,7 +111,7 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Steps in the order in which they start, and the numbers of the pessimistic transactions.
 
     Attributes:
-        requests: is set if the steps are single requests, whose words are in ``request_steps.py``.
+        requests: is set if the steps are single requests, whose calls and flags are in ``request_steps.py``.
     """
 
     steps: tuple[Step, ...]
@@ -177,8 +177,8 @@ class Exchange(msgspec.Struct, frozen=True, omit_defaults=True):
         answer: ``accepted``, ``refused``, ``locked`` or ``unknown``. Instead of ``accepted``, ``status`` has ``alive``,
             ``async``, ``committed``, ``rolled-back`` or ``undecided``.
         times: how many such requests there were.
-        first: the place of the first among all these requests of the program, in the order of their answers.
-        last: that of the last one.
+        first: the position of the first such request among the program's requests about locks, ordered by answer.
+        last: the position of the last such request.
         keys: the keys of the request. If ``resolve`` or ``unlock`` has none, it is for a whole region.
         listed: the keys of an async commit, as the prewrite or the lock of its primary key lists them.
         values: the keys and values that a lock has returned.

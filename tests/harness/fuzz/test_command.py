@@ -81,7 +81,7 @@ def test_a_seed_draws_the_same_programs_without_what_is_left_out():
 def test_every_kind_of_step_is_drawn_but_not_the_known_panic():
     programs = draw_programs(1, 200 * properties.SEEDS, ())
     stream = Streams(1)("edges")
-    programs = [with_subscriptions(with_edges(each, stream, ()), stream) for each in programs]
+    programs = [with_subscriptions(with_edges(program, stream, ()), stream) for program in programs]
     assert {kind for program in programs for kind in program.kinds} == KINDS
     fatal = {("fair-lock", "undone"), ("repeat", "lock"), ("repeat", "prewrite")}
     for program in programs:
@@ -104,7 +104,7 @@ def test_shrinking_does_not_depend_on_how_hypothesis_searches(monkeypatch):
     find = hypothesis.find
     monkeypatch.setattr(hypothesis, "find", lambda *given, **_: find(*given, settings=unshrunk))
     program = program_of("1 put a; 2 get c; 2 put c; 2 commit; 0 scan ab")
-    assert shrink(program, lambda each: "scan" in each.kinds)[-1] == program_of("0 scan a")
+    assert shrink(program, lambda candidate: "scan" in candidate.kinds)[-1] == program_of("0 scan a")
 
 
 def test_shrinking_takes_a_key_that_exists_instead_of_one_that_a_transaction_creates():
@@ -146,10 +146,10 @@ def test_a_sound_store_has_no_finding():
 @pytest.mark.long
 def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequent_one_comes_first():
     def wrong_value(step, before):
-        return step.mode == "follower" or (step.mode == "stale" and any(each.call == "delete" for each in before))
+        return step.mode == "follower" or (step.mode == "stale" and any(earlier.call == "delete" for earlier in before))
 
     findings = search_with(wrong_value, batches=1).findings
-    assert {(each.signature, len(each.trace.program.steps), each.shown) for each in findings} == {
+    assert {(finding.signature, len(finding.trace.program.steps), finding.shown) for finding in findings} == {
         ("uncommitted-read in get by TiKV [follower get]", 1, 10),
         ("uncommitted-read in get by TiKV [delete get stale]", 2, 10),
     }
@@ -162,7 +162,7 @@ def test_a_search_that_must_stop_keeps_its_failures_for_the_next_one_to_shrink(m
 
     def run(programs):
         ran.append(programs)
-        return [carry_out(each, lambda step, before: step.call == "get" and bool(before)) for each in programs]
+        return [carry_out(program, lambda step, before: step.call == "get" and bool(before)) for program in programs]
 
     tally = new_tally()
     FuzzSearch(run, lambda: bool(ran), print, lambda _: None, tally).explore(10)
@@ -184,7 +184,7 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     monkeypatch.setattr("quorumquake.harness.fuzz.search.draw_programs", lambda *_: programs)
 
     def run(programs):
-        return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
+        return [carry_out(program, lambda step, _: step.call == "get") for program in programs]
 
     def recognise(trace, _violation):
         return known if trace.program.steps[-1].keys == "c" else None
@@ -193,7 +193,10 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     FuzzSearch(run, lambda: False, print, lambda _: None, tally, recognise, policy=PATIENT).explore(0)
     result = tally.result
     result.conclude((), client_ended=False, only_new=True)
-    assert [(each.match, each.programs, each.exit_code) for each in result.findings] == [("on-c", 2, 0), ("", 1, 1)]
+    assert [(finding.match, finding.programs, finding.exit_code) for finding in result.findings] == [
+        ("on-c", 2, 0),
+        ("", 1, 1),
+    ]
     assert (result.exit_code, result.warnings) == (ExitCode.ANOMALY, [])
     lines = fuzz_text(result, details=True).partition("(exit code 1)\n")[2].splitlines()
     assert [line.split(":")[0] for line in lines if not line.startswith(" ")][:2] == ["new", "accepted"]
@@ -203,14 +206,14 @@ def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
     def run(programs):
         if search.tally.result.drawn:  # each trial takes long
             search.began -= SHRINK_S / 2.5
-        return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
+        return [carry_out(program, lambda step, _: step.call == "get") for program in programs]
 
     kept = []
     search = FuzzSearch(
-        run, lambda: any(each.is_shrunk for each in kept), print, kept.append, new_tally(), policy=PATIENT
+        run, lambda: any(finding.is_shrunk for finding in kept), print, kept.append, new_tally(), policy=PATIENT
     )
     search.explore(0)
-    kept[:] = [each for each in kept if each.is_shrunk]
+    kept[:] = [finding for finding in kept if finding.is_shrunk]
     assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
     assert kept[0].signature.startswith("uncommitted-read in get by TiKV, partly shrunk [")
 
@@ -221,9 +224,9 @@ def test_a_stuck_call_is_a_finding_only_if_it_shows_again(monkeypatch, is_repeat
     program = program_of("1 put a; 1 commit; 0 get a")
     ran = []
 
-    def run_one(each):
-        ran.append(each)
-        trace = carry_out(each)
+    def run_one(candidate):
+        ran.append(candidate)
+        trace = carry_out(candidate)
         is_stuck = is_repeatable or len(ran) <= 2
         outcomes = [replace(out, stuck=is_stuck and step.call == "get") for _, step, out in trace.rows()]
         return replace(trace, outcomes=tuple(outcomes))
@@ -238,7 +241,7 @@ def test_a_stuck_call_is_a_finding_only_if_it_shows_again(monkeypatch, is_repeat
     else:
         search.repeat(program)
     signature = f"stuck-call in get by TiKV or client-go [{'get' if is_search else 'commit get put'}]"
-    assert [each.signature for each in tally.result.findings] == ([signature] if is_repeatable else [])
+    assert [finding.signature for finding in tally.result.findings] == ([signature] if is_repeatable else [])
     assert bool(tally.stuck_by_chance) != is_repeatable
 
 
@@ -278,7 +281,7 @@ def concluded(findings, entries=(), policy="unknown", **fields):
     ],
 )
 def test_exit_codes_and_junit_agree(by_library, fields, code):
-    result = concluded([finding("0 get a", by_library=each) for each in by_library], **fields)
+    result = concluded([finding("0 get a", by_library=is_by_library) for is_by_library in by_library], **fields)
     suite = ET.fromstring(junit(outcomes_of(result)))
     assert result.exit_code == code
     assert (int(suite.get("failures")), int(suite.get("errors"))) == (code == 1, code > 1)
@@ -291,7 +294,7 @@ def test_the_drafted_entry_covers_its_finding_and_no_other(tmp_path, until, code
     entry = entry.replace('link = ""', 'link = "tikv#1"').replace('until = ""', f"until = {until}")
     (tmp_path / "known.toml").write_text(entry)
     result = concluded(findings, read_known(tmp_path / "known.toml"))
-    assert [each.exit_code for each in result.findings] == codes
+    assert [finding.exit_code for finding in result.findings] == codes
 
 
 @pytest.mark.parametrize(
@@ -308,7 +311,8 @@ def test_the_drafted_entry_covers_its_finding_and_no_other(tmp_path, until, code
 def test_our_known_file_covers_false_failures_of_client_go_that_need_the_reported_calls(signature, is_known):
     entries = read_known(Path(__file__).parents[3] / "examples/fuzz-known.toml")
     assert (
-        any(each.describes("false-failure", f"false-failure in commit by {signature}") for each in entries) == is_known
+        any(entry.describes("false-failure", f"false-failure in commit by {signature}") for entry in entries)
+        == is_known
     )
 
 
@@ -324,7 +328,7 @@ def test_our_known_file_covers_false_failures_of_client_go_that_need_the_reporte
 def test_our_known_file_covers_a_stuck_call_only_after_an_async_commit_with_an_undone_lock(call, kinds, is_known):
     entries = read_known(Path(__file__).parents[3] / "examples/fuzz-known.toml")
     signature = f"stuck-call in {call} by TiKV or client-go [{kinds}]"
-    assert any(each.describes("stuck-call", signature) for each in entries) == is_known
+    assert any(entry.describes("stuck-call", signature) for entry in entries) == is_known
 
 
 def test_terminal_and_page_have_the_steps():

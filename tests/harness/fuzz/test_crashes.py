@@ -64,7 +64,7 @@ def clusters(tmp_path, monkeypatch):
     made = []
 
     def make(_spec):
-        assert not any(each.is_up for each in made)
+        assert not any(cluster.is_up for cluster in made)
         made.append(CrashingCluster(tmp_path / f"crash-{len(made)}"))
         return made[-1]
 
@@ -80,7 +80,7 @@ def clusters(tmp_path, monkeypatch):
     monkeypatch.setattr(session, "resolve_left_locks", lambda *_: asyncio.sleep(0, []))
     monkeypatch.setattr(search, "draw_programs", lambda *_: PROGRAMS)
     monkeypatch.setattr(crashes, "_EXIT_S", 0)
-    monkeypatch.setattr(watched, "_LOOK_EVERY_S", 0.01)
+    monkeypatch.setattr(watched, "_POLL_EVERY_S", 0.01)
     return made
 
 
@@ -93,7 +93,7 @@ def test_a_crash_is_shrunk_on_new_clusters_and_a_known_one_is_not_valid(clusters
     assert result.exit_code == ExitCode.ANOMALY
     assert "no deletes" in fuzz_text(result)
     assert len(json.loads(Path(finding.folder, "program.json").read_text())["steps"]) == 1
-    assert not any(each.is_up for each in clusters)
+    assert not any(cluster.is_up for cluster in clusters)
 
     entry = Path(finding.folder, "known.toml").read_text().replace('link = ""', 'link = "x"')
     (tmp_path / "known.toml").write_text(entry.replace('""', "2999-01-01"))
@@ -134,7 +134,7 @@ def test_a_round_starts_no_program_after_its_limit_and_counts_all_that_began(
     monkeypatch.setattr(Interpreters, "_ask", fail_late_at_second)
     for module in (triage, loop):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=monotonic))
-    monkeypatch.setattr(search, "draw_programs", lambda *_: [PROGRAMS[each] for each in (0, 2, 0, 0)])
+    monkeypatch.setattr(search, "draw_programs", lambda *_: [PROGRAMS[index] for index in (0, 2, 0, 0)])
     result = command.run_fuzz(None, {"concurrency": 1}, is_round=is_round)
     assert (result.drawn, result.judged) == (drawn, judged)
 
@@ -168,7 +168,7 @@ def test_a_program_with_another_panic_does_not_explain_a_crash(clusters, monkeyp
 
 def test_an_interruption_keeps_the_program_that_has_crashed():
     ran, crash = [], watched.Breakdown(PANIC)
-    finding = crashes.find_culprit(PROGRAMS[1:], lambda each: ran.append(each) or crash, lambda: bool(ran))
+    finding = crashes.find_culprit(PROGRAMS[1:], lambda program: ran.append(program) or crash, lambda: bool(ran))
     assert ran == [finding.trace.program] == [PROGRAMS[1]]
     assert finding.partly_shrunk
 

@@ -75,7 +75,7 @@ def test_a_seed_logs_the_faults_that_it_logged_in_fb8234cf(tmp_path):
     search = Search(tmp_path, ALL)
     search.batch(30)
     log = search.log()
-    assert [(each["f"], each["id"], each["targets"]) for each in log] == [
+    assert [(entry["f"], entry["id"], entry["targets"]) for entry in log] == [
         ("start-partition", 1, ["kv4"]),
         ("stop-partition", 1, ["kv4"]),
         ("start-kill", 2, ["kv1", "kv2", "kv4"]),
@@ -91,7 +91,7 @@ def test_short_batches_and_a_continued_search_go_on_with_the_next_kind(tmp_path)
     search = Search(tmp_path, ALL)
     batches = [search.batch(seconds) for seconds in (1.5, 0.5, 1.5)]
     batches.append(Search(tmp_path, ALL, turns_taken=2).batch(1.5))
-    assert [each.verified for each in batches] == [{"partition": 1}, {}, {"kill": 1}, {"pause": 1}]
+    assert [batch.verified for batch in batches] == [{"partition": 1}, {}, {"kill": 1}, {"pause": 1}]
 
 
 @pytest.mark.parametrize("restart_s", [0, 20])

@@ -51,7 +51,7 @@ def test_a_lost_lock_reaches_a_search_and_fails_it_unless_it_is_only_reported(op
     result.conclude((), client_ended=False)
     outcome = outcome_of_programs(result)
     assert outcome.code == code
-    assert [(each.name, each.only_reported) for each in outcome.findings] == [("lost-lock", not code)]
+    assert [(finding.name, finding.only_reported) for finding in outcome.findings] == [("lost-lock", not code)]
 
 
 @pytest.mark.parametrize(("option", "code"), [("report", 0), ("fail", 1), ("", 3)])

@@ -42,7 +42,7 @@ def recognise(trace, violation):
 def searched(monkeypatch):
     def search(texts, policy, store=wrong_gets, *, limit_s=3600, trial_s=0, tally=None):
         """Return the tally with its verdict, and how many programs ran besides the drawn ones."""
-        monkeypatch.setattr(module, "draw_programs", lambda *_: [program_of(each) for each in texts])
+        monkeypatch.setattr(module, "draw_programs", lambda *_: [program_of(text) for text in texts])
         ran = []
 
         def run(programs):
@@ -64,13 +64,13 @@ def searched(monkeypatch):
 
 
 def signatures(tally):
-    return [each.signature.partition(" by ")[2] for each in tally.result.findings]
+    return [finding.signature.partition(" by ")[2] for finding in tally.result.findings]
 
 
 @pytest.mark.parametrize("store", [wrong_gets, stuck_gets])
 def test_a_proven_bug_that_will_be_accepted_costs_no_run(searched, store):
     tally, further = searched([KNOWN, KNOWN_TOO, KNOWN], ShrinkPolicy(only_new=True), store)
-    assert (further, tally.result.exit_code, [each.programs for each in tally.result.findings]) == (0, 0, [3])
+    assert (further, tally.result.exit_code, [finding.programs for finding in tally.result.findings]) == (0, 0, [3])
 
 
 @pytest.mark.parametrize("is_round", [False, True])
@@ -82,7 +82,7 @@ def test_a_bug_that_only_resembles_it_is_shrunk_and_counts(searched, store, is_r
 
 
 def test_a_proven_bug_that_counts_is_shrunk_once(searched):
-    once = searched([min(KNOWN, KNOWN_TOO, key=lambda each: each.count(";"))], ShrinkPolicy())[1]
+    once = searched([min(KNOWN, KNOWN_TOO, key=lambda text: text.count(";"))], ShrinkPolicy())[1]
     tally, further = searched([KNOWN, KNOWN_TOO], ShrinkPolicy())
     assert (further, signatures(tally), tally.result.exit_code) == (once, ["TiKV [get]"], ExitCode.ANOMALY)
 
@@ -156,7 +156,7 @@ class Timed:
 
     def __init__(self, monkeypatch, texts, store=wrong_gets):
         monkeypatch.setattr(module, "draw_programs", lambda *_: self.batch)
-        self.batch, self.store = [program_of(each) for each in texts], store
+        self.batch, self.store = [program_of(text) for text in texts], store
         self.tally = FuzzTally(1, None, {}, result=FuzzResult("docker", 1, "", "unknown", []))
 
     def explore(self, limit_s):
@@ -180,8 +180,8 @@ def test_a_search_shrinks_last_for_a_quarter_of_its_time_and_a_continued_one_goe
     timed = Timed(monkeypatch, [LONG, "1 put a"])
     assert timed.explore(19.6) == "b" * 15 + "s" * 5
     findings = timed.tally.result.findings
-    assert sum(each.programs for each in findings) == 15
-    assert [(each.is_shrunk, len(each.trace.program.steps) < 17) for each in findings] == [(False, True)]
+    assert sum(finding.programs for finding in findings) == 15
+    assert [(finding.is_shrunk, len(finding.trace.program.steps) < 17) for finding in findings] == [(False, True)]
     timed.tally = msgspec.json.decode(msgspec.json.encode(timed.tally), type=FuzzTally)
     timed.batch = []
     assert timed.explore(200).startswith("s")

@@ -1,4 +1,4 @@
-"""What a client may send, given the answers that it has had. A finding must be TiKV's, and not ours.
+"""What a client may send, given its answers so far. The clients keep the protocol, so that a finding blames TiKV.
 
 Each function carries out one kind of step. It yields requests, gets their answers, and raises ``Skip`` if the step is
 not lawful now. File names in the docstrings are those of client-go's ``txnkv``, unless they say otherwise.

@@ -16,9 +16,9 @@ _WINDOW_MS: Final = 2  # for the commit timestamp that a store computes
 
 
 def write(_world: World, client: Client, step: Step) -> Play[None]:
-    """Put mutations into the client's buffer, for the step's keys and ``of`` further ones.
+    """Put mutations into the client's buffer, for the step's keys and ``step.of`` filler keys.
 
-    Nobody locks the index, because TiDB guards it by the lock of its row (TiKV's ``txn_status_cache.rs``). So each
+    No client locks the index, because TiDB guards it by the lock of its row (TiKV's ``txn_status_cache.rs``). So each
     transaction writes the index only together with that row.
     """
     flags, keys = flags_of(step), [*step.keys, *further_keys(step.of)]
@@ -32,9 +32,10 @@ def write(_world: World, client: Client, step: Step) -> Play[None]:
     assertion = "Exist" if "exists" in flags else "NotExist" if "absent" in flags else ""
     for key in [*keys, INDEX] if "index" in flags else keys:
         mutation = {"key": key}
-        if (own := op if key != INDEX else "Del" if op == "Del" else "Put") != "Put":
-            mutation["op"] = own
-        if own in ("Put", "Insert"):
+        key_op = "Put" if key == INDEX and op != "Del" else op
+        if key_op != "Put":
+            mutation["op"] = key_op
+        if key_op in ("Put", "Insert"):
             mutation["value"] = f"{key[0]}{client.start}{generation}{LONG if 'long' in flags else ''}"
         if assertion and client.assertion_level != "Off":
             mutation["assertion"] = assertion
@@ -47,7 +48,7 @@ def _may_write(client: Client, key: str, op: str) -> bool:
         return False
     if client.is_pipelined:
         return op in ("Put", "Del") or (op == "Insert" and not (client.commit and key in client.commit.mutations))
-    if client.is_pessimistic:  # the prewrite of a locked key does not look whether it exists
+    if client.is_pessimistic:  # the prewrite of a locked key does not check whether the key exists
         return op != CHECK and (op != "Insert" or key not in client.locked or key in client.absent)
     return True
 
@@ -99,7 +100,7 @@ def _plan(world: World, client: Client) -> Commit:
     """Decide how a transaction commits. A locked key that it does not write gets a mutation too."""
     only_locked = {key: "SharedLock" if client.asked[key] == SHARED else "Lock" for key in client.locked}
     mutations = {key: {"key": key, "op": op} for key, op in only_locked.items()} | client.buffer
-    stored = sorted(key for key, each in mutations.items() if each.get("op") != CHECK)
+    stored = sorted(key for key, mutation in mutations.items() if mutation.get("op") != CHECK)
     require(stored)
     client.primary = client.primary or stored[0]
     for_update = (client.for_update or client.start) if client.is_pessimistic else 0

@@ -15,7 +15,7 @@ def subscribe(world: World, step: Step) -> Play[None]:
     """Follow a range from the beginning of the program, from now, or from a timestamp of the client ``of``.
 
     TiCDC mostly follows whole regions, whose rows the store does not filter. So a ``wide`` range reaches the borders of
-    its region where that adds none of the program's keys. A ``brief`` subscriber leaves during the first scan.
+    its region where this adds none of the program's keys. A ``brief`` subscriber leaves during the first scan.
     """
     require(step.txn and step.txn not in world.subscriptions and world.used.isdisjoint(("pipelined", "flashback")))
     flags, (start, end) = flags_of(step), world.range_of(step.keys)
@@ -41,7 +41,7 @@ def _may_cover_commit(client: Client) -> bool:
 
 
 def unsubscribe(world: World, step: Step) -> Play[None]:
-    """End a subscription, once it has received all that has happened."""
+    """End a subscription, once it has received all events so far."""
     require(step.txn in world.subscriptions)
     yield from _catch_up(world, step.txn, close=True)
 
@@ -53,7 +53,7 @@ def unsubscribe_all(world: World) -> Play[None]:
 
 
 def _catch_up(world: World, number: int, *, close: bool) -> Play[None]:
-    """Write a rollback record into the subscription's range, which no read sees, and wait for its row."""
+    """Write a marker into the subscription's range, and wait for its row. The marker is a harmless rollback record."""
     key, marker = f"{world.subscriptions[number][0]}~", world.tso()
     yield from world.ask("KvBatchRollback", {"start_version": marker, "keys": [key]}, key)
     yield from _ask_feed(world, "drain", {"id": number, "marker": marker, "close": close})
@@ -63,7 +63,9 @@ def _catch_up(world: World, number: int, *, close: bool) -> Play[None]:
 
 def _ask_feed(world: World, call: str, request: Message, at: str = FIRST) -> Play[None]:
     answer = yield from world.ask(call, request, at)
-    if answer.get("stalled") or ("ended" not in request and any("error" in each for each in answer.get("events", ()))):
+    if answer.get("stalled") or (
+        "ended" not in request and any("error" in event for event in answer.get("events", ()))
+    ):
         raise Stop
 
 
@@ -85,7 +87,12 @@ def wait(world: World, step: Step) -> Play[None]:
     yield from await_locks(world)
     reachable = world.tso()
     if "unforgiving" not in flags_of(step):
-        reachable = min([reachable, *(each.start - 1 for each in world.clients.values() if _may_linger(world, each))])
+        reachable = min(
+            [
+                reachable,
+                *(client.start - 1 for client in world.clients.values() if _may_block_resolved_ts(world, client)),
+            ]
+        )
     for start, end in world.regions() if world.subscriptions else ():
         request = {"max_version": reachable, "start_key": start, "end_key": end, "limit": NO_LIMIT}
         locks = single_locks((yield from world.ask("KvScanLock", request, start)).get("locks", ()))
@@ -97,8 +104,8 @@ def wait(world: World, step: Step) -> Play[None]:
     yield from resume(world)
 
 
-def _may_linger(world: World, client: Client) -> bool:
-    """Return whether a lock of this client can be rolled back without a new record, so that the feed keeps it.
+def _may_block_resolved_ts(world: World, client: Client) -> bool:
+    """Return whether a lock of this client can be rolled back without a new record, so the feed never drops it.
 
     That happens to a secondary key that has a record at the start_ts already (docs/findings/stuck-resolved-ts.md):
     the commit of another transaction, or the rollback that the first prewrite of an index ignores.

@@ -16,18 +16,18 @@ _NO_WAIT: Final = -1
 
 
 def lock(world: World, client: Client, step: Step) -> Play[None]:
-    """Lock keys of one region, and ``of`` further keys. The first lock that is granted chooses the primary key."""
+    """Lock keys of one region, and ``step.of`` filler keys. The first lock that is granted chooses the primary key."""
     require(client.is_pessimistic and not client.is_reader and client.commit is None)
     require(step.keys and INDEX not in step.keys)
     flags, keys = flags_of(step), world.first_batch([*step.keys, *further_keys(step.of)])
-    way = SHARED if SHARED in flags else FAIR if FAIR in flags else "plain"
-    require(len(keys) == 1 or (way != FAIR and "lock-if-exists" not in flags))
-    require(all(_may_ask(world, client, key, way) for key in keys))
+    mode = SHARED if SHARED in flags else FAIR if FAIR in flags else "plain"
+    require(len(keys) == 1 or (mode != FAIR and "lock-if-exists" not in flags))
+    require(all(_may_ask(world, client, key, mode) for key in keys))
     # A repeated shared lock returns no value (docs/findings/repeated-shared-lock.md), and TiDB asks for none.
-    require(way != SHARED or (client.primary and {*flags} <= {SHARED, "waits", "old-ts", "held", "lost"}))
+    require(mode != SHARED or (client.primary and {*flags} <= {SHARED, "waits", "old-ts", "held", "lost"}))
     client.for_update = (client.for_update or client.start) if "old-ts" in flags else world.tso()
     for key in keys:
-        client.asked[key] = way
+        client.asked[key] = mode
         client.locked.pop(key, None)  # the statement is tried again
     if not client.locked:
         client.primary = ""
@@ -40,23 +40,23 @@ def lock(world: World, client: Client, step: Step) -> Play[None]:
         client.waiting = step, request
         return
     if answer is not None:
-        _take(world, client, request, answer)
+        _note_answer(world, client, request, answer)
 
 
-def _may_ask(world: World, client: Client, key: str, way: str) -> bool:
-    """Return whether a client may ask for a key in this way.
+def _may_ask(world: World, client: Client, key: str, mode: str) -> bool:
+    """Return whether a client may request a lock of this mode on a key.
 
     client-go never asks again for a key that it holds, except when it retries a statement with fair locks, and never
     upgrades a shared lock. It may lock a key plainly after a fair lock, but then a late copy of the fair one can make
     TiKV panic (docs/findings/late-lock-panic.md). A second lock without the feed leaves the old value of the first in a
     cache (docs/findings/feed-stale-old-value.md).
     """
-    earlier = client.asked.get(key, way)
+    earlier = client.asked.get(key, mode)
     if key in client.buffer or (key in client.cached and not world.subscriptions):
         return False
     if key in client.locked:
-        return way == earlier == FAIR and (key != client.primary or len(client.locked) == 1)
-    return earlier == way or (earlier, way) == ("plain", FAIR)
+        return mode == earlier == FAIR and (key != client.primary or len(client.locked) == 1)
+    return earlier == mode or (earlier, mode) == ("plain", FAIR)
 
 
 def _request(world: World, client: Client, flags: list[str], keys: list[str]) -> Message:
@@ -81,7 +81,7 @@ def _request(world: World, client: Client, flags: list[str], keys: list[str]) ->
     }
 
 
-def _take(world: World, client: Client, request: Message, answer: Message) -> None:
+def _note_answer(world: World, client: Client, request: Message, answer: Message) -> None:
     """Note what the answer to a lock has granted."""
     if errors := answer.get("errors"):
         client.meet(locks_in(errors), 0)
@@ -105,7 +105,7 @@ def wake(world: World, client: Client, _step: Step | None = None) -> Play[None]:
     assert client.waiting is not None
     (_, request), client.waiting = client.waiting, None
     answer = yield from world.ask("wake", {"start_version": client.start}, request["mutations"][0]["key"])
-    _take(world, client, request, answer)
+    _note_answer(world, client, request, answer)
 
 
 def wake_all(world: World) -> Play[None]:
@@ -141,7 +141,7 @@ def release(start: int, for_update: int, keys: list[str]) -> Ask:
 
 
 def await_locks(world: World) -> Play[None]:
-    """Wait until the store has applied all that it has answered early: a write waits for the latches of its keys."""
+    """Wait until the store has written its pipelined locks: send an idle write, which waits for their latches."""
     for start, _ in world.regions():
         if keys := world.beside(start, world.written):
             yield from world.ask(*release(world.tso(), HIGHEST, keys))

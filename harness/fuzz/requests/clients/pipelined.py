@@ -54,7 +54,7 @@ def heartbeat(world: World, client: Client, step: Step) -> Play[None]:
 
 
 def broadcast(world: World, client: Client, _step: Step) -> Play[None]:
-    """Tell the store's cache how a pipelined transaction stands."""
+    """Send the status of a pipelined transaction to the store's cache."""
     plan = client.commit
     require(client.is_pipelined and plan and (client.pushed or plan.state in ("committed", "failed")))
     assert plan is not None
@@ -65,4 +65,6 @@ def broadcast(world: World, client: Client, _step: Step) -> Play[None]:
         "rolled_back": plan.state == "failed",
         "is_completed": not plan.open,
     }
-    yield from world.ask("BroadcastTxnStatus", {"txn_status": [{name: each for name, each in status.items() if each}]})
+    yield from world.ask(
+        "BroadcastTxnStatus", {"txn_status": [{name: value for name, value in status.items() if value}]}
+    )

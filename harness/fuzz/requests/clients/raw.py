@@ -15,7 +15,7 @@ _LONG_TTL_S: Final = 100_000
 
 
 def put(world: World, step: Step) -> Play[None]:
-    """Write keys. With ``expiring``, they live for a second, and the step waits for more than that."""
+    """Write keys. With ``expiring``, they live for a second, and the step waits until they have expired."""
     require(step.keys)
     flags = flags_of(step)
     ttl = 1 if "expiring" in flags else _LONG_TTL_S if "ttl" in flags else 0
@@ -72,7 +72,7 @@ def scan(world: World, step: Step) -> Play[None]:
 
 
 def swap(world: World, step: Step) -> Play[None]:
-    """Replace the value of a key if it is the last one that was put, an outdated one, or absent."""
+    """Compare and swap a key. The expected value is the last one written, an outdated one, or none."""
     require(len(step.keys) == 1)
     flags = flags_of(step)
     previous = "" if "absent" in flags else "outdated" if "outdated" in flags else world.raw_values.get(step.keys, "")

@@ -18,7 +18,8 @@ def begin(world: World, step: Step) -> Play[None]:
     require(step.txn not in world.clients)
     require("pipelined" not in flags or "subscribe" not in world.used)  # TiCDC does not support both together
     is_reader = not flags.isdisjoint(OF_READERS)
-    start = HIGHEST if "highest" in flags else world.moment(step, world.clock * ("at-latest" in flags)) or world.tso()
+    latest = world.clock if "at-latest" in flags else 0
+    start = HIGHEST if "highest" in flags else (world.moment(step, latest) or world.tso())
     world.clients[step.txn] = Client(start, flags, is_reader)
     yield from ()
 
@@ -27,7 +28,7 @@ def get(world: World, client: Client, step: Step) -> Play[None]:
     """Read one key."""
     require(len(step.keys) == 1)
     request = {"key": step.keys, **_snapshot(client, step), "need_commit_ts": "commit-ts" in flags_of(step)}
-    _meet(client, (yield from world.ask("KvGet", request, step.keys)))
+    _note_locks(client, (yield from world.ask("KvGet", request, step.keys)))
 
 
 def batch_get(world: World, client: Client, step: Step) -> Play[None]:
@@ -35,7 +36,7 @@ def batch_get(world: World, client: Client, step: Step) -> Play[None]:
     require(client.start != HIGHEST)  # TiDB reads only single keys there
     keys = world.first_batch(step.keys)
     request = {"keys": keys, **_snapshot(client, step), "need_commit_ts": "commit-ts" in flags_of(step)}
-    _meet(client, (yield from world.ask("KvBatchGet", request, keys[0])))
+    _note_locks(client, (yield from world.ask("KvBatchGet", request, keys[0])))
 
 
 def scan(world: World, client: Client, step: Step) -> Play[None]:
@@ -44,7 +45,7 @@ def scan(world: World, client: Client, step: Step) -> Play[None]:
     flags, (start, end) = flags_of(step), world.range_of(step.keys)
     bounds = {"start_key": end, "end_key": start} if "reverse" in flags else {"start_key": start, "end_key": end}
     options = {"limit": step.of or NO_LIMIT, "reverse": "reverse" in flags, "key_only": "key-only" in flags}
-    _meet(client, (yield from world.ask("KvScan", {**bounds, **_snapshot(client, step), **options}, start)))
+    _note_locks(client, (yield from world.ask("KvScan", {**bounds, **_snapshot(client, step), **options}, start)))
 
 
 def buffer_get(world: World, client: Client, step: Step) -> Play[None]:
@@ -71,6 +72,6 @@ def _snapshot(client: Client, step: Step) -> Message:
     return {"version": client.start, "context": context}
 
 
-def _meet(client: Client, answer: Message) -> None:
-    errors = [each["error"] for each in (answer, *answer.get("pairs", ())) if "error" in each]
+def _note_locks(client: Client, answer: Message) -> None:
+    errors = [message["error"] for message in (answer, *answer.get("pairs", ())) if "error" in message]
     client.meet(locks_in(errors), client.start)

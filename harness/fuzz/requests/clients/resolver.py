@@ -64,7 +64,7 @@ def _may_be_async(world: World, step: Step) -> bool:
 
 
 def ask_status(inquiry: Inquiry, now: int, *, rolls_back: bool) -> Ask:
-    """Return the question for a transaction's status. With ``rolls_back``, a missing primary lock is rolled back."""
+    """Return the request for a transaction's status. With ``rolls_back``, a missing primary lock is rolled back."""
     request = {
         "primary_key": inquiry.lock["primary_lock"],
         "lock_ts": inquiry.lock["lock_version"],
@@ -105,7 +105,7 @@ def secondaries(world: World, client: Client, step: Step) -> Play[None]:
 
 
 def ask_secondaries(world: World, inquiry: Inquiry) -> Ask:
-    """Return the question for the next secondary keys."""
+    """Return the request that checks the next secondary keys."""
     keys = world.first_batch(inquiry.unchecked or ())
     world.written.update(keys)
     if INDEX in keys:
@@ -149,7 +149,9 @@ def _inquiry(world: World, client: Client, step: Step) -> Inquiry:
     require(step.of in world.clients)
     start = world.clients[step.of].start
     found = [
-        each for (key, owner), each in client.met.items() if owner == start and (not step.keys or key in step.keys)
+        inquiry
+        for (key, owner), inquiry in client.met.items()
+        if owner == start and (not step.keys or key in step.keys)
     ]
     require(found)
     return found[0]
@@ -175,7 +177,7 @@ def late(world: World, step: Step) -> Play[None]:
         if sender is client and (not flags or late_flag(ask) in flags) and (not step.keys or ask.at in step.keys):
             del world.held[place]
             if ask.call == "KvPessimisticLock" and world.may_feed:
-                sender.cached.update(each["key"] for each in ask.request["mutations"])
+                sender.cached.update(mutation["key"] for mutation in ask.request["mutations"])
             yield from world.ask(*ask, fate="late")
             return
     require(False)

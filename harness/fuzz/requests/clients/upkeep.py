@@ -1,4 +1,4 @@
-"""The work on a whole range: garbage collection, flashback, old versions, and a look at the MVCC records."""
+"""The work on a whole range: garbage collection, flashback, old versions, and reads of the MVCC records."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ def resolve_up_to(
     are those of ``BatchResolveLocks``. The transactions ``spared`` keep their locks.
 
     One request for two holders of a shared lock makes the store panic (docs/findings/shared-lock-panic.md). With
-    ``is_careful``, each then gets its own.
+    ``is_careful``, each holder gets its own request.
     """
     yield from wake_all(world)
     for client in world.clients.values():
         client.is_dead |= client.start <= ts
-    world.held = [each for each in world.held if not each.client.is_dead]
+    world.held = [held for held in world.held if not held.client.is_dead]
     yield from await_locks(world)
     left: list[Message] = []
     for round_ in range(_ROUNDS + 1):
@@ -53,10 +53,10 @@ def resolve_up_to(
         for start, end in world.regions():
             request = {"max_version": ts, "start_key": start, "end_key": end, "limit": NO_LIMIT}
             found = single_locks((yield from world.ask("KvScanLock", request, start)).get("locks", ()))
-            locks = [each for each in found if each["lock_version"] <= ts and each["lock_version"] not in spared]
+            locks = [lock for lock in found if lock["lock_version"] <= ts and lock["lock_version"] not in spared]
             left += locks
             if round_ < _ROUNDS:
-                is_shared = len({each["key"] for each in locks}) < len(locks)
+                is_shared = len({lock["key"] for lock in locks}) < len(locks)
                 yield from _resolve_region(world, start, locks, one_by_one=is_careful and is_shared)
         if not left:
             break
@@ -72,7 +72,7 @@ def _resolve_region(world: World, region: str, locks: list[Message], *, one_by_o
     for (start, _, is_pessimistic), (inquiry, *others) in groups.items():
         yield from _force_status(world, inquiry)
         if is_pessimistic:
-            yield from world.ask(*release(start, HIGHEST, [each.lock["key"] for each in (inquiry, *others)]))
+            yield from world.ask(*release(start, HIGHEST, [member.lock["key"] for member in (inquiry, *others)]))
             continue
         while inquiry.unchecked:
             ask = resolver.ask_secondaries(world, inquiry)
@@ -83,7 +83,7 @@ def _resolve_region(world: World, region: str, locks: list[Message], *, one_by_o
             outcomes[start] = inquiry.outcome
     if outcomes:
         infos = [{"txn": start} | ({"status": ts} if ts else {}) for start, ts in outcomes.items()]
-        for batch in [[each] for each in infos] if one_by_one else [infos]:
+        for batch in [[info] for info in infos] if one_by_one else [infos]:
             yield from world.ask("KvResolveLock", {"txn_infos": batch}, region)
 
 
@@ -98,7 +98,7 @@ def has_shared_locks(world: World, key: str) -> bool:
 
 
 def records(world: World, step: Step) -> Play[None]:
-    """Look at the MVCC records of the step's keys, or at those that the transaction ``of`` has."""
+    """Read the MVCC records of the step's keys, or those of the transaction ``step.of``."""
     require(not any(has_shared_locks(world, key) for key in (KEYS if "by-start" in flags_of(step) else step.keys)))
     if world.settings & {"pipelined-locks", "memory-locks"}:
         yield from await_locks(world)
@@ -117,7 +117,7 @@ def read_records(world: World, keys: Collection[str]) -> Play[None]:
 
 
 def versions(world: World, step: Step) -> Play[None]:
-    """Give a key ``of`` more records, each by a transaction of its own. TiKV reads long histories in other ways."""
+    """Add ``step.of`` records to a key, each by a new transaction. Long histories take other paths in TiKV."""
     require(len(step.keys) == 1 and step.keys in ROWS and step.of)
     world.written.add(step.keys)
     for _ in range(step.of):
@@ -146,7 +146,7 @@ def flashback(world: World, step: Step) -> Play[None]:
     version = world.moment(step, 0)
     require(version)
     clients = world.clients.values() if "unforgiving" in flags_of(step) else _harmless_to_flashback(world)
-    undecided = [each.start for each in clients if _cannot_have_committed(each)]
+    undecided = [client.start for client in clients if _cannot_have_committed(client)]
     if (yield from resolve_up_to(world, world.tso(), undecided)):
         raise Stop
     for client in world.clients.values():
@@ -163,12 +163,12 @@ def flashback(world: World, step: Step) -> Play[None]:
 def _harmless_to_flashback(world: World) -> list[Client]:
     """Return the clients whose locks a flashback can roll back without meeting a known bug.
 
-    A lock in memory can keep it from ending (docs/findings/stuck-flashback.md), and two holders of a shared lock make
+    A lock in memory can make the flashback hang (docs/findings/stuck-flashback.md), and two holders of a shared lock make
     the store panic (docs/findings/shared-lock-panic.md).
     """
-    clients = [each for each in world.clients.values() if not (each.asked and "memory-locks" in world.settings)]
-    sharing = [each for each in clients if SHARED in each.asked.values()]
-    return [each for each in clients if each not in sharing[:-1]]
+    clients = [client for client in world.clients.values() if not (client.asked and "memory-locks" in world.settings)]
+    sharing = [client for client in clients if SHARED in client.asked.values()]
+    return [client for client in clients if client not in sharing[:-1]]
 
 
 def _cannot_have_committed(client: Client) -> bool:

@@ -15,9 +15,8 @@ from quorumquake.harness.records.fuzz.steps import Step
 T = TypeVar("T")
 Play = Generator[Ask, Message, T]
 
-_LAST_LOGICAL: Final = (
-    MILLISECOND_TS - 10
-)  # the store adds to our timestamps, which must not reach the next millisecond
+# The store computes timestamps slightly above ours, and these must not reach the next millisecond.
+_LAST_LOGICAL: Final = MILLISECOND_TS - 10
 _SOURCES: Final = {"replicated": 1, "imported": 1 << 16}  # TiKV's ``TxnSource``: written by TiCDC; by Lightning
 
 
@@ -43,7 +42,7 @@ class Commit:
         common: the fields that all its prewrites have.
         missing: the keys for which the client has seen no success yet.
         unanswered: the keys with an attempt whose answer the client never got.
-        batches: the keys with which each key was first sent. A retry has the same ones.
+        batches: for each key, the batch in which it was first sent. A retry repeats that batch.
         deciding: the keys of the request that commits the primary key. A retry has the same ones.
         ts: the commit timestamp, or the least possible one of an async commit; 0 if there is none yet.
         open: the keys that the client has neither committed nor rolled back.
@@ -103,7 +102,8 @@ class Client:
         buffer: the mutations that it has not sent yet.
         waiting: the step and the request of a lock that waits in the store.
         met: its inquiries, by the key and the start_ts of the lock.
-        ignored: the transactions whose locks its reads pass; from those of ``accessible`` they take the values.
+        ignored: the transactions whose locks its reads ignore.
+        accessible: the committed transactions from whose locks its reads take the values.
         pushed: the ``min_commit_ts`` that its heartbeats have stored in its primary lock.
     """
 
@@ -164,8 +164,8 @@ class World:
     """The time, the regions and the clients of one program.
 
     Attributes:
-        clock: the newest timestamp that anybody has taken.
-        stretch: the first timestamp of the present stretch.
+        clock: the newest timestamp that any client has taken.
+        stretch: the first timestamp since the last pause of the program.
         border: the key at which the second region begins; empty while there is one region.
         subscriptions: the keys of each open subscription.
         used: the kinds of the steps so far.
@@ -199,7 +199,7 @@ class World:
 
     @property
     def may_feed(self) -> bool:
-        """Whether the store may serve a subscription. A ``brief`` subscriber leaves one that nobody reads."""
+        """Whether the store may serve a subscription. A ``brief`` subscriber leaves an unread one behind."""
         return bool(self.subscriptions) or "brief" in self.used
 
     def tso(self) -> int:
@@ -210,7 +210,7 @@ class World:
         return self.clock
 
     def reach(self, ts: int) -> None:
-        """Take timestamps until the clock has reached one that the store has computed."""
+        """Advance the clock by one if ``ts`` lies ahead, as a timestamp that the store has computed may."""
         if ts > self.clock:
             self.tso()
 
@@ -234,7 +234,8 @@ class World:
             ts = other.start if other and not other.is_reader else 0
         elif "at-commit" in flags or "before-commit" in flags:
             ts = other.commit.ts if other and other.commit else 0
-            ts -= "before-commit" in flags
+            if "before-commit" in flags:
+                ts -= 1
         else:
             return otherwise
         require(ts > 0 and ts >= self.safe_point)
@@ -246,8 +247,8 @@ class World:
         return [(FIRST, self.border), (self.border, END)] if self.border else [(FIRST, END)]
 
     def beside(self, key: str, keys: Iterable[str]) -> list[str]:
-        """Return those of the keys that lie in the region of ``key``, in order."""
-        return sorted(each for each in keys if (each < self.border) == (key < self.border))
+        """Return the ``keys`` that lie in the region of ``key``, in order."""
+        return sorted(other for other in keys if (other < self.border) == (key < self.border))
 
     def first_batch(self, keys: Iterable[str]) -> list[str]:
         """Return the keys that lie in the region of the smallest one; skip the step if there is no key."""
@@ -267,7 +268,7 @@ class World:
         request = _without_defaults(request)
         answer = yield Ask(call, request, at)
         if call == "KvPrewrite":
-            start, keys = request["start_version"], {each["key"] for each in request["mutations"]}
+            start, keys = request["start_version"], {mutation["key"] for mutation in request["mutations"]}
             self.computed.add((answer.get("one_pc_commit_ts") or answer.get("min_commit_ts", 0), start))
             earlier = self.prewritten.setdefault(start, set())
             if INDEX in keys and (fate == "late" or INDEX in earlier):
@@ -293,7 +294,7 @@ class World:
 
 def single_locks(locks: Iterable[Message]) -> list[Message]:
     """Return these locks, with each shared one replaced by the locks within it."""
-    found = (each for lock in locks for each in lock.get("shared_lock_infos") or [lock])
+    found = (single for lock in locks for single in lock.get("shared_lock_infos") or [lock])
     return sorted(found, key=lambda lock: (lock["key"], lock["lock_version"]))
 
 

@@ -13,7 +13,7 @@ FIRST, SECOND, THIRD = (Order(1, number, 2, frozenset(), ()) for number in range
 
 
 def test_only_an_unexpected_order_is_drawn_here(monkeypatch):
-    expected = [each.draw() for each in (FIRST, SECOND, FIRST)]
+    expected = [order.draw() for order in (FIRST, SECOND, FIRST)]
     here, draw = [], Order.draw
     monkeypatch.setattr(Order, "draw", lambda order: here.append(order) or draw(order))
     with contextlib.closing(DrawsAhead()) as ahead:

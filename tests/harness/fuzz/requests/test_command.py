@@ -118,12 +118,12 @@ def test_the_search_goes_on_after_a_crash_and_seeks_its_program_only_once(cluste
     result = command.run_fuzz(None, {"requests": True, "concurrency": 1})
     (finding,) = result.findings
     assert (finding.anomaly, len(finding.trace.program.steps)) == ("server-crash", 4)
-    sent = [each for outcome in finding.trace.outcomes for each in outcome.sent]
+    sent = [sent for outcome in finding.trace.outcomes for sent in outcome.sent]
     assert sent[-1].answer == {"error": "no answer"}
     assert f'"{sent[-1].call}"' in (Path(finding.folder) / "main.go").read_text().partition("Show(steps")[0]
     assert (result.exit_code, result.judged, len(result.crashes), result.failure) == (ExitCode.ANOMALY, 6, 1, "")
     assert crashed_at == [1, len(clusters) - 1, len(clusters)]
-    assert not any(each.is_up for each in clusters)
+    assert not any(cluster.is_up for cluster in clusters)
 
 
 @pytest.mark.long
@@ -131,7 +131,7 @@ def test_a_program_file_runs_on_both_builds(clusters, tmp_path):
     (tmp_path / "program.json").write_text(json.dumps({"steps": [BEGIN], "requests": True}))
     result = command.run_fuzz(tmp_path / "program.json", {"against": "v8.5.4", "concurrency": 1})
     assert (result.exit_code, result.against, len(clusters)) == (ExitCode.VALID, "v8.5.4", 2)
-    assert not any(each.is_up for each in clusters)
+    assert not any(cluster.is_up for cluster in clusters)
 
 
 def search(monkeypatch, text, batches, **options):
@@ -162,7 +162,7 @@ def test_only_new_accepts_the_lifetime_of_a_deleted_key_and_no_later_mistake(clu
     monkeypatch.setattr(request_session.RequestSearch, "explore", lambda self, _: self.record(0, self.run(batch), None))
     batch = [program_of(f"0 raw-delete a; 0 raw-get a ttl; {later}")]
     result = command.run_fuzz(None, {"requests": True, "concurrency": 1, "only-new": True})
-    assert (result.exit_code, [each.match for each in result.findings]) == (code, [match])
+    assert (result.exit_code, [finding.match for finding in result.findings]) == (code, [match])
 
 
 @pytest.mark.long
@@ -187,8 +187,8 @@ def test_a_hang_is_shrunk_once_on_new_clusters_and_repeats_from_its_file(cluster
     assert (finding.signature, finding.programs) == ("stuck-call in batch-get by TiKV [batch-get begin]", 1)
     assert (result.exit_code, result.judged, result.failure) == (ExitCode.ANOMALY, 3, "")
     again = command.run_fuzz(Path(finding.folder, "program.json"), {})  # the hang aborts nine other repetitions
-    assert [each.signature for each in again.findings] == [finding.signature]
-    assert not any(each.is_up for each in clusters)
+    assert [finding.signature for finding in again.findings] == [finding.signature]
+    assert not any(cluster.is_up for cluster in clusters)
 
 
 @pytest.mark.long
@@ -228,7 +228,9 @@ def test_the_search_goes_on_after_one_hang_without_a_program_but_not_after_two(c
 def test_a_hang_in_lockstep_blames_the_builds_that_hang(clusters, monkeypatch, hanging, blamed):
     monkeypatch.setattr(Cluster, "hangs", lambda self: self.version in hanging)
     result = search(monkeypatch, HANGING, batches=1, version="new", against="old")
-    assert [(each.broken_by, each.is_worse) for each in merge_searches([result]).findings] == [(blamed, blamed == "B")]
+    assert [(finding.broken_by, finding.is_worse) for finding in merge_searches([result]).findings] == [
+        (blamed, blamed == "B")
+    ]
 
 
 @pytest.mark.long
@@ -266,13 +268,15 @@ def test_a_continued_search_goes_on_shrinking_a_crash(clusters, monkeypatch):
     monkeypatch.setattr(request_session.RequestSession, "_may_go_on", lambda _: False)
     (short,) = command.run_fuzz(None, {"resume": first.folder}).findings
     assert (short.partly_shrunk, len(short.trace.program.steps)) == (False, 4)
-    assert [str(each) for each in Path(first.folder).glob("finding-*")] == [short.folder]
+    assert [str(folder) for folder in Path(first.folder).glob("finding-*")] == [short.folder]
 
 
 @pytest.mark.long
 def test_the_model_saves_most_clusters_for_the_crash_of_a_drawn_program(clusters, monkeypatch):
     monkeypatch.setattr(Cluster, "hangs", lambda _: False)
-    program = next(each for each in map(drawn, range(1, 999, 3)) if "heartbeat" in each.kinds and each.steps[60:])
+    program = next(
+        program for program in map(drawn, range(1, 999, 3)) if "heartbeat" in program.kinds and program.steps[60:]
+    )
     text = ";".join(f"{step.txn} {step.call} {step.keys} {step.mode} {step.of}" for step in program.steps)
     (finding,) = search(monkeypatch, text, batches=1).findings
     with_model = len(clusters)
@@ -305,7 +309,7 @@ def refusal(capsys, *words):
 )
 def test_options_that_do_not_fit_are_refused_before_a_cluster_starts(clusters, capsys, words, hint):
     assert hint in refusal(capsys, *words.split())
-    assert not any(each.is_up for each in clusters)
+    assert not any(cluster.is_up for cluster in clusters)
 
 
 @pytest.mark.parametrize(

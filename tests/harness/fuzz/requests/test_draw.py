@@ -19,8 +19,8 @@ def test_a_seed_draws_the_same_programs():
 def test_the_programs_of_a_batch_share_their_settings_and_only_some_have_events():
     for seed in range(3):
         programs = draw_batch(Streams(seed), 3, (), (), with_events=2)
-        assert len({settings_of(each) for each in programs}) == 1
-        assert all(each.kinds & EVENTS.keys() <= {"wait"} for each in programs[2:])
+        assert len({settings_of(program) for program in programs}) == 1
+        assert all(program.kinds & EVENTS.keys() <= {"wait"} for program in programs[2:])
 
 
 @pytest.mark.long
@@ -55,7 +55,7 @@ def test_a_kind_that_is_left_out_is_never_drawn():
 def test_a_release_that_scans_no_lock_in_memory_gets_no_flashback_beside_one(versions, setting, is_drawn):
     left_out = left_out_on(versions, (), replicas=1, has_ttl=False)
     programs = (draw_program(Streams(seed)("program"), left_out, [setting]) for seed in range(40))
-    assert any("flashback" in each.kinds for each in programs) == is_drawn
+    assert any("flashback" in program.kinds for program in programs) == is_drawn
 
 
 def test_a_batch_has_no_setting_that_is_left_out():
@@ -65,9 +65,9 @@ def test_a_batch_has_no_setting_that_is_left_out():
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
-    sent = [each for program in draw_batch(Streams(seed), 120, (), (), with_events=0) for each in sent_by(program)]
-    assert any("commit_ts_expired" in each.answer.get("error", ()) for each in sent)
-    fallen_back = [each.request for each in sent if each.request.get("try_one_pc") and not each.answer]
+    sent = [sent for program in draw_batch(Streams(seed), 120, (), (), with_events=0) for sent in sent_by(program)]
+    assert any("commit_ts_expired" in exchange.answer.get("error", ()) for exchange in sent)
+    fallen_back = [exchange.request for exchange in sent if exchange.request.get("try_one_pc") and not exchange.answer]
     assert any(request.get("context", {}).get("is_retry_request") for request in fallen_back)
 
 
@@ -76,9 +76,9 @@ def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
 def test_in_one_batch_a_wait_follows_a_rollback_that_only_marks_a_commit(seed):
     programs = draw_batch(Streams(seed), 120, (), (), with_events=0)
     last = (
-        each.sent[-1]
+        outcome.sent[-1]
         for program in programs
-        for each in outcomes_on(FeedKeepsLockOfOverlappedRollback, program)
-        if each.sent
+        for outcome in outcomes_on(FeedKeepsLockOfOverlappedRollback, program)
+        if outcome.sent
     )
-    assert any(each.answer.get("stalled") for each in last)
+    assert any(sent.answer.get("stalled") for sent in last)

@@ -30,7 +30,7 @@ def outcomes_of(name, tmp_path=None, without=""):
     "name", ["overdue-index", "reverse-scan-check", "shared-lock-panic", "stuck-flashback", "stuck-resolved-ts"]
 )
 def test_the_clients_take_each_step_of_a_finding(name):
-    assert {each.status for each in outcomes_of(name)} == {"ok"}
+    assert {outcome.status for outcome in outcomes_of(name)} == {"ok"}
 
 
 DELETE = Step(0, "raw-delete", "b")
@@ -80,7 +80,7 @@ def test_only_an_unforgiving_request_ends_two_holders_of_a_shared_lock(call, fla
     def answer(ask):
         before = store.row("c").locks
         answered = store.answer(ask)
-        ended.append(sum(each not in store.row("c").locks for each in before))
+        ended.append(sum(lock not in store.row("c").locks for lock in before))
         return answered
 
     *holders, _ = read_program(EXAMPLES / "shared-lock-panic.json").steps
@@ -90,7 +90,9 @@ def test_only_an_unforgiving_request_ends_two_holders_of_a_shared_lock(call, fla
 
 def test_only_an_unforgiving_wait_wants_the_feed_beyond_a_rollback_without_a_record(tmp_path):
     def wanted(outcomes):
-        return next(sent.request["resolved"] for each in outcomes for sent in each.sent if "resolved" in sent.request)
+        return next(
+            sent.request["resolved"] for outcome in outcomes for sent in outcome.sent if "resolved" in sent.request
+        )
 
     start = 3  # of the transaction that is rolled back
     assert wanted(outcomes_of("stuck-resolved-ts", tmp_path, without="unforgiving")) < start
@@ -116,8 +118,10 @@ WITH_INDEX = "3 subscribe abx; 0 tick; 2 begin pessimistic; 2 lock a; 2 write a 
 def test_a_wait_excuses_only_a_secondary_key_that_has_a_record_at_its_start(steps, is_excused):
     program = program_of(f"{steps}; 0 wait")
     sent = sent_by(program)
-    start = max(each.request["start_version"] for each in sent if "mutations" in each.request)
-    assert (next(each.request["resolved"] for each in sent if "resolved" in each.request) < start) == is_excused
+    start = max(exchange.request["start_version"] for exchange in sent if "mutations" in exchange.request)
+    assert (
+        next(exchange.request["resolved"] for exchange in sent if "resolved" in exchange.request) < start
+    ) == is_excused
     assert broken_promise(outcomes_on(ModelStore, program)) is None
 
 

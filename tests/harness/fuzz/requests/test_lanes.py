@@ -42,17 +42,17 @@ class Bench:
         return asyncio.run(self.lanes.run([program_of(text) for text in texts], lambda: False))
 
     def of_transactions(self):
-        return [each for each in self.log if not each.ask.call.islower()]
+        return [entry for entry in self.log if not entry.ask.call.islower()]
 
     def of_steps(self):
         """Return the requests of the steps here, without those that close a program."""
-        return [each for each in self.log if each.ask.call in ("KvPrewrite", "KvCommit", "KvGet")]
+        return [entry for entry in self.log if entry.ask.call in ("KvPrewrite", "KvCommit", "KvGet")]
 
     def begins(self):
-        return [each for each in self.log if each.ask.call == "begin" and each.prefix in self.prefixes()]
+        return [entry for entry in self.log if entry.ask.call == "begin" and entry.prefix in self.prefixes()]
 
     def prefixes(self):
-        return list(dict.fromkeys(each.prefix for each in self.of_transactions()))
+        return list(dict.fromkeys(entry.prefix for entry in self.of_transactions()))
 
 
 class FakeSender:
@@ -102,17 +102,17 @@ def test_stretches_run_side_by_side_and_their_timestamps_never_overlap(bench_of)
     bench = bench_of(3)
     assert all(bench.run(*[PAUSING] * 4))
     sent = bench.of_transactions()
-    assert len(turns(each.stretch for each in sent)) > len({each.stretch for each in sent})
-    stamped = [each for each in bench.log if each.ask.call in ("KvPrewrite", "KvGet", "KvScan")]
-    stamped.sort(key=lambda each: each.stretch)
-    spans = [[each.ts for each in group] for _, group in itertools.groupby(stamped, lambda each: each.stretch)]
+    assert len(turns(entry.stretch for entry in sent)) > len({entry.stretch for entry in sent})
+    stamped = [entry for entry in bench.log if entry.ask.call in ("KvPrewrite", "KvGet", "KvScan")]
+    stamped.sort(key=lambda entry: entry.stretch)
+    spans = [[entry.ts for entry in group] for _, group in itertools.groupby(stamped, lambda entry: entry.stretch)]
     assert all(max(earlier) < min(later) for earlier, later in itertools.pairwise(spans))
 
 
 @pytest.mark.parametrize("count", [30, pytest.param(500, marks=pytest.mark.long)])
 def test_a_program_gets_the_same_answers_beside_others_as_alone(bench_of, monkeypatch, count):
     programs = [drawn(seed).without(["set"]) for seed in range(count)]
-    alone = [trace_on(ModelStore, each) for each in programs]
+    alone = [trace_on(ModelStore, program) for program in programs]
 
     def disturbed():
         traces = asyncio.run(bench_of(8).lanes.run(programs, lambda: False))
@@ -127,15 +127,15 @@ def test_a_program_that_outruns_its_timestamps_is_dropped_before_it_sends_one(be
     monkeypatch.setattr(request_turns, "_STEP_MS", 0)
     bench = bench_of(1)
     assert bench.run(f"{PUT}; {'0 tick millisecond; ' * 20} 2 begin; 2 get a") == [None]
-    assert [each.ask.call for each in bench.of_steps()] == ["KvPrewrite", "KvCommit"]
+    assert [entry.ask.call for entry in bench.of_steps()] == ["KvPrewrite", "KvCommit"]
 
 
 @pytest.mark.parametrize("event", ["restart", "safe-point; 0 restart", "safe-point; 0 safe-point"])
 def test_a_program_that_disturbs_the_others_runs_alone(bench_of, event):
     bench = bench_of(3)
     assert all(bench.run(PAUSING, PAUSING, f"{PUT}; 0 {event}", PAUSING))
-    (prefix,) = {each.prefix for each in bench.log if each.ask.call == event.split()[-1]}
-    order = turns(each.prefix for each in bench.of_transactions())
+    (prefix,) = {entry.prefix for entry in bench.log if entry.ask.call == event.split()[-1]}
+    order = turns(entry.prefix for entry in bench.of_transactions())
     before, after = order[: order.index(prefix)], order[order.index(prefix) + 1 :]
     assert (len({*before}), len({*after}), {prefix, *before} & {*after}) == (2, 1, set())
 
@@ -144,8 +144,8 @@ def test_only_programs_above_a_safe_point_run_while_the_stores_learn_it(bench_of
     bench = bench_of(3)
     assert all(bench.run(PAUSING, f"{PAUSING}; 0 safe-point; 4 begin; 4 get a", PUT))
     earlier, collecting, later = bench.prefixes()
-    assert turns(each.prefix for each in bench.log if each.prefix != later) == [earlier, collecting]
-    sent = [(each.prefix, each.ask.call) for each in bench.log]
+    assert turns(entry.prefix for entry in bench.log if entry.prefix != later) == [earlier, collecting]
+    sent = [(entry.prefix, entry.ask.call) for entry in bench.log]
     assert sent.index((collecting, "MvccGetByKey")) < sent.index((later, "begin")) < sent.index((collecting, "KvScan"))
 
 
@@ -153,15 +153,15 @@ def test_each_stretch_has_the_settings_of_its_program(bench_of):
     bench, texts = bench_of(2), [PAUSING, f"0 set memory-locks; {PAUSING}", f"{PUT}; 0 restart"]
     assert all(bench.run(*texts))
     wanted = dict(zip(bench.prefixes(), (store_settings(settings_of(program_of(text))) for text in texts), strict=True))
-    assert all(each.settings == wanted[each.prefix] for each in bench.of_steps())
+    assert all(entry.settings == wanted[entry.prefix] for entry in bench.of_steps())
 
 
 def test_an_abandoned_program_gives_the_turn_up_and_its_lane_begins_afresh(bench_of):
     bench = bench_of(1)
     bench.refused.add("KvGet")
     traces = bench.run(PUT, f"{PUT}; 2 begin; 2 get a", PUT, PUT)
-    assert [bool(each) for each in traces] == [True, False, True, True]
+    assert [bool(trace) for trace in traces] == [True, False, True, True]
     assert bench.lanes.errors == {"the region has moved": 1}
-    assert [each.ask.request["fresh"] for each in bench.begins()][1:] == [False, True, False]
-    floors = [each.ask.request["floor_ms"] for each in bench.begins()]
+    assert [entry.ask.request["fresh"] for entry in bench.begins()][1:] == [False, True, False]
+    floors = [entry.ask.request["floor_ms"] for entry in bench.begins()]
     assert floors == sorted(set(floors))

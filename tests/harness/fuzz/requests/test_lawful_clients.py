@@ -21,24 +21,26 @@ def keys_of(request):
 
 def an_index_commits_only_with_its_row(sent):
     actions = defaultdict(dict)
-    for each in sent:
-        if each.call == "KvPrewrite":
-            keys = [mutation["key"] for mutation in each.request["mutations"]]
-            checks = each.request.get("pessimistic_actions", ["optimistic"] * len(keys))
-            actions[each.request["start_version"]] |= dict(zip(keys, checks, strict=True))
-        if (each.told or each.call == "KvCommit") and INDEX in (own := actions[each.request["start_version"]]):
+    for exchange in sent:
+        if exchange.call == "KvPrewrite":
+            keys = [mutation["key"] for mutation in exchange.request["mutations"]]
+            checks = exchange.request.get("pessimistic_actions", ["optimistic"] * len(keys))
+            actions[exchange.request["start_version"]] |= dict(zip(keys, checks, strict=True))
+        if (exchange.told or exchange.call == "KvCommit") and INDEX in (
+            own := actions[exchange.request["start_version"]]
+        ):
             yield own.get(INDEXED) in ("optimistic", "DO_PESSIMISTIC_CHECK")
 
 
 def only_an_index_is_written_without_a_check(sent):
-    for each in sent:
-        actions = each.request.get("pessimistic_actions", ())
-        for mutation, action in zip(each.request.get("mutations", ()), actions, strict=False):
+    for exchange in sent:
+        actions = exchange.request.get("pessimistic_actions", ())
+        for mutation, action in zip(exchange.request.get("mutations", ()), actions, strict=False):
             yield (action == "SKIP_PESSIMISTIC_CHECK") == (mutation["key"] == INDEX)
 
 
 def a_pessimistic_async_commit_lives_beyond_its_max_commit_ts(sent):
-    for request in (each.request for each in sent if each.call == "KvPrewrite"):
+    for request in (exchange.request for exchange in sent if exchange.call == "KvPrewrite"):
         if request.get("use_async_commit") and request.get("for_update_ts"):
             expiry_ms = request["start_version"] // MILLISECOND_TS + request["lock_ttl"]
             yield expiry_ms > request["max_commit_ts"] // MILLISECOND_TS
@@ -46,8 +48,10 @@ def a_pessimistic_async_commit_lives_beyond_its_max_commit_ts(sent):
 
 def no_plain_lock_follows_a_fair_one(sent):
     fair = {}
-    locks = [each for each in sent if each.call in ("KvPessimisticLock", "queue") and each.fate != "late"]
-    for request in (each.request for each in locks):
+    locks = [
+        exchange for exchange in sent if exchange.call in ("KvPessimisticLock", "queue") and exchange.fate != "late"
+    ]
+    for request in (exchange.request for exchange in locks):
         for place in ((request["start_version"], key) for key in keys_of(request)):
             if fair.get(place):
                 yield "wake_up_mode" in request
@@ -56,24 +60,24 @@ def no_plain_lock_follows_a_fair_one(sent):
 
 def no_records_are_read_under_a_shared_lock(sent):
     store, shared_keys = ModelStore(), set()
-    for each in sent:
-        if each.call == "MvccGetByKey" and each.request["key"] in shared_keys:
-            yield not store.row(each.request["key"]).shared
-        store.answer(Ask(each.call, each.request, each.at))
+    for exchange in sent:
+        if exchange.call == "MvccGetByKey" and exchange.request["key"] in shared_keys:
+            yield not store.row(exchange.request["key"]).shared
+        store.answer(Ask(exchange.call, exchange.request, exchange.at))
         shared_keys.update(key for key, row in store.rows.items() if row.shared)
 
 
 def no_client_rolls_back_what_may_have_committed(sent):
     committed = {
         write["start_ts"]
-        for each in sent
-        if each.call == "MvccGetByKey"
-        for write in each.answer["info"].get("writes", ())
+        for exchange in sent
+        if exchange.call == "MvccGetByKey"
+        for write in exchange.answer["info"].get("writes", ())
         if write.get("type") != "Rollback"
     }
-    for each in sent:
-        if each.call in ("KvBatchRollback", "KvResolveLock") and not each.request.get("commit_version"):
-            yield each.request.get("start_version") not in committed
+    for exchange in sent:
+        if exchange.call in ("KvBatchRollback", "KvResolveLock") and not exchange.request.get("commit_version"):
+            yield exchange.request.get("start_version") not in committed
 
 
 @functools.cache
@@ -103,7 +107,7 @@ def test_drawn_programs_meet_a_rule_and_keep_it(rule):
 def test_a_held_request_arrives_only_if_its_region_has_not_changed(event):
     before = "0 split b; " * (event == "merge")
     program = program_of(f"{before}1 begin; 1 write a; 1 prewrite held; 0 {event}; 1 late")
-    assert any(each.fate == "late" for each in sent_by(program)) == (event == "compact")
+    assert any(sent.fate == "late" for sent in sent_by(program)) == (event == "compact")
 
 
 @pytest.mark.parametrize(
@@ -117,22 +121,22 @@ def test_a_held_request_arrives_only_if_its_region_has_not_changed(event):
     ],
 )
 def test_a_client_rolls_back_only_if_it_cannot_have_committed(steps, rolls_back):
-    assert any(each.call == "KvBatchRollback" for each in sent_by(program_of(f"{steps}; 1 rollback"))) == rolls_back
+    assert any(sent.call == "KvBatchRollback" for sent in sent_by(program_of(f"{steps}; 1 rollback"))) == rolls_back
 
 
 @pytest.mark.parametrize(("first", "second", "sent"), [("fair-lock", "", 1), ("", "fair-lock", 2)])
 def test_a_client_may_go_from_a_plain_lock_to_a_fair_one_but_not_back(first, second, sent):
     program = program_of(f"1 begin pessimistic; 1 lock a {first} held; 1 lock a {second}; 1 late")
-    assert sum(each.call == "KvPessimisticLock" for each in sent_by(program)) == sent
+    assert sum(sent.call == "KvPessimisticLock" for sent in sent_by(program)) == sent
 
 
 def test_the_retry_of_a_commit_has_the_keys_of_its_first_attempt():
     """Otherwise the late first attempt could commit another key at a timestamp that the store has refused."""
     sent = sent_by(program_of("1 begin; 1 write ab; 1 prewrite; 1 commit held; 1 commit a; 1 late"))
-    assert [each.request["keys"] for each in sent if each.call == "KvCommit"] == [["a", "b"]] * 2
+    assert [exchange.request["keys"] for exchange in sent if exchange.call == "KvCommit"] == [["a", "b"]] * 2
 
 
 def test_a_brief_subscriber_leaves_no_subscription_to_read_but_counts_as_a_feed():
     locks = "1 begin pessimistic; 1 lock a fair-lock; 1 unlock a; 1 lock a fair-lock"
-    calls = [each.call for each in sent_by(program_of(f"2 subscribe a brief; {locks}"))]
+    calls = [sent.call for sent in sent_by(program_of(f"2 subscribe a brief; {locks}"))]
     assert [calls.count(name) for name in ("abandon-scan", "drain", "KvPessimisticLock")] == [1, 0, 1]

@@ -71,8 +71,8 @@ class Searcher:
         self.search.policy = ShrinkPolicy(known, saved_s=3600)
 
     def run(self, programs):
-        traces = (trace_on(self.store, each, self.against) for each in programs)
-        return [msgspec.structs.replace(each, lacking=self.lacking) for each in traces]
+        traces = (trace_on(self.store, program, self.against) for program in programs)
+        return [msgspec.structs.replace(trace, lacking=self.lacking) for trace in traces]
 
     def explore(self, batches=1, until=lambda: False):
         """Shrink after each batch."""
@@ -99,7 +99,7 @@ def draw(monkeypatch):
 
 
 def changes_in(result):
-    return sorted(each.violation.about.split(":")[0] for each in result.findings)
+    return sorted(finding.violation.about.split(":")[0] for finding in result.findings)
 
 
 @pytest.mark.long
@@ -109,18 +109,18 @@ def test_a_bug_of_tikv_shrinks_to_twelve_requests_and_repeats_from_its_file(tmp_
 
     def of_the_bug():
         findings = searcher.tally.result.findings
-        return [each for each in findings if not violations_in(trace_on(ModelStore, each.trace.program))]
+        return [finding for finding in findings if not violations_in(trace_on(ModelStore, finding.trace.program))]
 
     searcher.explore(batches=75, until=of_the_bug)
     finding = of_the_bug()[0]
-    sent = [each for outcome in finding.trace.outcomes[:-1] for each in outcome.sent]
-    assert sum(not each.call.islower() for each in sent) <= 12
+    sent = [sent for outcome in finding.trace.outcomes[:-1] for sent in outcome.sent]
+    assert sum(not exchange.call.islower() for exchange in sent) <= 12
 
     finding.folder = str(tmp_path)
     write_finding(finding, own_cluster=True)
     program = read_program(Path(finding.folder, "program.json"))
     again = Searcher(store).repeat(program)
-    assert [(each.signature, each.shown) for each in again.findings] == [(finding.signature, REPETITIONS)]
+    assert [(finding.signature, finding.shown) for finding in again.findings] == [(finding.signature, REPETITIONS)]
     assert again.exit_code == ExitCode.ANOMALY
 
 
@@ -267,8 +267,8 @@ def test_a_continued_search_counts_for_the_findings_in_its_tally(draw, tmp_path)
     write_tally(tmp_path, searcher.tally)
     continued = Searcher(Tested, ModelStore, read_tally(tmp_path, FuzzTally))
     after = continued.explore().findings
-    assert sorted(each.anomaly for each in before) == ["change", "change", "wrong-snapshot"]
-    assert [(each.trace, each.programs) for each in after] == [(each.trace, 2) for each in before]
+    assert sorted(finding.anomaly for finding in before) == ["change", "change", "wrong-snapshot"]
+    assert [(finding.trace, finding.programs) for finding in after] == [(finding.trace, 2) for finding in before]
     assert not any("shrinking" in line for line in continued.said)
 
 
@@ -284,13 +284,17 @@ def entry(signature):
 def test_a_commit_without_its_prewrite_is_accepted_under_either_name(name):
     known = [entry(FORMER_SIGNATURE.replace("feed-wrong-write", name))]
     result = Searcher(FeedScanSkipsLocks, known=known).repeat(program_of(LATE_SUBSCRIBER))
-    assert [(each.anomaly, each.exit_code) for each in result.findings] == [("feed-missing-write", ExitCode.VALID)]
+    assert [(finding.anomaly, finding.exit_code) for finding in result.findings] == [
+        ("feed-missing-write", ExitCode.VALID)
+    ]
 
 
 def test_the_former_name_accepts_no_other_missing_write():
     known = [KnownAnomaly("feed-wrong-write", "by TiKV", "https://example.com/1", "2999-01-01")]
     result = Searcher(FeedSkipsOnePhase, known=known).repeat(program_of(f"2 subscribe a; {ONE_PHASE}"))
-    assert [(each.anomaly, each.exit_code) for each in result.findings] == [("feed-missing-write", ExitCode.ANOMALY)]
+    assert [(finding.anomaly, finding.exit_code) for finding in result.findings] == [
+        ("feed-missing-write", ExitCode.ANOMALY)
+    ]
 
 
 def test_a_stored_finding_with_the_former_name_goes_on_counting(draw, tmp_path):
@@ -302,15 +306,17 @@ def test_a_stored_finding_with_the_former_name_goes_on_counting(draw, tmp_path):
     write_tally(tmp_path, searcher.tally)
     continued = Searcher(FeedScanSkipsLocks, tally=read_tally(tmp_path, FuzzTally), known=[entry(FORMER_SIGNATURE)])
     result = continued.explore()
-    assert [(each.signature, each.programs) for each in result.findings] == [(FORMER_SIGNATURE, 2)]
+    assert [(finding.signature, finding.programs) for finding in result.findings] == [(FORMER_SIGNATURE, 2)]
     assert result.exit_code == ExitCode.VALID
 
 
 def test_shrinking_tries_no_program_that_waits_in_vain():
     tried = []
     program = program_of(f"0 versions a 1; {HEARTBEAT}; 0 wait; 0 compact")
-    assert shrink(program, lambda each: tried.append(each) or "versions" in each.kinds)[-1].kinds == {"versions"}
-    assert not any(each.kinds & {"wait", "compact"} for each in tried)
+    assert shrink(program, lambda candidate: tried.append(candidate) or "versions" in candidate.kinds)[-1].kinds == {
+        "versions"
+    }
+    assert not any(candidate.kinds & {"wait", "compact"} for candidate in tried)
 
 
 def without_time(store, against):
@@ -351,4 +357,4 @@ def test_a_round_only_reports_what_the_base_alone_breaks(draw, tested, base, cod
     searcher = Searcher(tested, base)
     searcher.tally.result.excuses_base = True
     outcome = outcome_of_programs(searcher.explore())
-    assert (outcome.code, [each.only_reported for each in outcome.findings]) == (code, [not code])
+    assert (outcome.code, [finding.only_reported for finding in outcome.findings]) == (code, [not code])
