@@ -1,1 +1,1 @@
-"""The result of ``fuzz``, and how it is shown."""
+"""The result of ``fuzz`` with its verdict (``result.py``), and its screen, page and tests for CI (``views.py``)."""

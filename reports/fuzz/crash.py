@@ -1,4 +1,4 @@
-"""The crash of a server beside the programs of ``fuzz``."""
+"""The crash of a server while the programs of ``fuzz`` ran."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorumquake.harness.history.server_exits import ServerExit
 
 
 class Crash(NamedTuple):
-    """A server that crashed beside programs."""
+    """A server's crash, as a sentence and as facts."""
 
     sentence: str
     facts: Facts
@@ -30,7 +30,7 @@ class Crash(NamedTuple):
 
     @property
     def signature(self) -> str:
-        """What two crashes share if they have the same panic."""
+        """The signature of the panic, by which crashes are grouped."""
         return panic_signature(self.facts.message)
 
 

@@ -31,7 +31,7 @@ class FuzzFinding(msgspec.Struct):
         known: the bug report by which ``--known`` accepts the finding.
         exit_code: the exit code that the finding causes.
         recognised: the bug of docs/findings.md that the finding matches or resembles.
-        crowding: for an anomaly that rests on time, how the machine was crowded when it showed. Then it proves nothing.
+        crowding: the resource contention during an anomaly that depends on timing. Such an anomaly proves nothing.
     """
 
     trace: Trace
@@ -112,10 +112,10 @@ class FuzzFinding(msgspec.Struct):
 
     @property
     def is_only_reported(self) -> bool:
-        """Whether the finding neither counts for the verdict nor is accepted, nor is a mistake of client-go."""
+        """Whether the finding is advisory or only in the build of ``--against``, has exit code 0, and is not known."""
         return (bool(failing_option(self.anomaly)) or self.is_of_base) and not self.exit_code and not self.known
 
     @property
     def is_of_base(self) -> bool:
-        """Whether only the build of ``--against`` has it."""
+        """Whether only the build of ``--against`` has the finding."""
         return self.violation.about == OTHER_BUILD

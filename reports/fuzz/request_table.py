@@ -44,7 +44,9 @@ def request_rows(trace: Trace, marked: Collection[int]) -> list[tuple[str, ...]]
             continue
         label, who = f"{'!' if number in marked else ''}{number}", _actor(step)
         pairs = list(_pairs(step, outcome.sent, other.sent if other else outcome.sent))
-        if outcome.status == "info" and not any(each.sent for each in trace.outcomes):  # a crash has taken all
+        if outcome.status == "info" and not any(
+            step_outcome.sent for step_outcome in trace.outcomes
+        ):  # lost in a crash
             rows.append((label, who, _step_words(step), *["unknown"] * (2 if other else 1)))
         if step.call == "versions" and len(pairs) > _MOST_ITEMS and number not in marked:
             earlier, pairs = count(len(pairs) - 1, "request"), pairs[-1:]

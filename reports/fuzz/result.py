@@ -45,13 +45,13 @@ class FuzzResult(msgspec.Struct):
         steps: how many steps of each kind succeeded.
         errors: why programs did not run to their end, and how often.
         crashes: a sentence for each server that crashed. A crash ends the search. Change it through ``add_crashes``.
-        crash_facts: the facts of each of these.
+        crash_facts: the facts of each crash.
         crowding: as in ``Results``; empty if none was measured.
         failure: any other reason why the search ended early.
         added_settings: this and the next two fields say how the servers' settings differ from the user's files.
         client: the version of client-go.
         servers: the commits, the machine and the settings, for a bug report.
-        accepted_crashes: those of ``crashes`` that have no program, and that ``--known`` accepts.
+        accepted_crashes: the ``crashes`` that have no program, and that ``--known`` accepts.
         broken_rules: the value of ``--broken-rules``; empty if the user gave none.
         faults: the number of verified faults of each kind of ``--nemesis``.
         subscriptions: how many steps subscribed to the change feed. ``steps`` counts those that followed to the end.
@@ -62,7 +62,7 @@ class FuzzResult(msgspec.Struct):
         diverged: how many programs were compared only in part, because a difference led to different requests.
         not_compared: the call and the field of each difference that was ignored, because one build may lack the field.
         excuses_base: whether an anomaly that only the other build has is merely reported.
-        only_fell_short: whether it is unknown only for too few programs, steps or faults, or for an accepted crash.
+        only_fell_short: whether only too few programs, steps or faults, or an accepted crash, make the verdict unknown.
     """
 
     cluster: str
@@ -112,7 +112,7 @@ class FuzzResult(msgspec.Struct):
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:
             raise ValueError("client_anomalies has an unknown value")
-        for code in (self.exit_code, *(each.exit_code for each in self.findings)):
+        for code in (self.exit_code, *(finding.exit_code for finding in self.findings)):
             ExitCode(code)  # it raises a ValueError for any other number
 
     def locate(self, folder: Path) -> None:
@@ -136,20 +136,20 @@ class FuzzResult(msgspec.Struct):
         return list(map(Crash, self.crashes, itertools.chain(self.crash_facts, itertools.repeat(NO_FACTS))))
 
     def add_crashes(self, crashes: Iterable[Crash]) -> None:
-        """Add those of these crashes that the result does not have yet."""
+        """Add the crashes that the result does not have yet."""
         merged = dict.fromkeys([*self.all_crashes(), *crashes])
-        self.crashes, self.crash_facts = [each.sentence for each in merged], [each.facts for each in merged]
+        self.crashes, self.crash_facts = [crash.sentence for crash in merged], [crash.facts for crash in merged]
 
     def loose_crashes(self) -> list[Crash]:
-        """Return a crash with each different panic that no program explains; the tested build's, if it has one."""
-        programs = [each for each in self.findings if each.anomaly == CRASH]
+        """Return one crash for each panic that no program explains. Prefer a crash of the tested build."""
+        programs = [finding for finding in self.findings if finding.anomaly == CRASH]
         first: dict[str, Crash] = {}
-        for crash in sorted(self.all_crashes(), key=lambda each: each.is_of_base):
+        for crash in sorted(self.all_crashes(), key=lambda crash: crash.is_of_base):
             first.setdefault(crash.signature, crash)
 
         def is_explained(crash: Crash) -> bool:
-            alike = [each for each in programs if each.listed_as().signature == crash.signature]
-            return any(crash.is_of_base or not each.is_of_base for each in alike)
+            alike = [finding for finding in programs if finding.listed_as().signature == crash.signature]
+            return any(crash.is_of_base or not finding.is_of_base for finding in alike)
 
         return [crash for crash in first.values() if not is_explained(crash)]
 
@@ -157,15 +157,15 @@ class FuzzResult(msgspec.Struct):
         """Return each finding once, also the crashes without a program."""
         found = [
             ListedFinding(
-                _apart(each.listed_as(self.cluster_options)),
-                ExitCode(each.exit_code),
-                f"in {count(each.programs, 'program')}"
-                + ("; no proof on a crowded machine" if each.is_doubted else ""),
-                self.repeat_command(each),
-                each.folder,
-                is_accepted=bool(each.known),
+                _mark_other_build(finding.listed_as(self.cluster_options)),
+                ExitCode(finding.exit_code),
+                f"in {count(finding.programs, 'program')}"
+                + ("; no proof on a crowded machine" if finding.is_doubted else ""),
+                self.repeat_command(finding),
+                finding.folder,
+                is_accepted=bool(finding.known),
             )
-            for each in self.findings
+            for finding in self.findings
         ]
         for crash in self.loose_crashes():
             is_accepted = crash.sentence in self.accepted_crashes
@@ -173,51 +173,50 @@ class FuzzResult(msgspec.Struct):
             code = ExitCode.VALID if is_accepted or is_reported else ExitCode.ANOMALY
             recognised = resembled_crash(crash.facts.message, self.versions)
             finding = Finding(CRASH, crash.signature, crash.sentence, recognised=recognised, only_reported=is_reported)
-            found.append(ListedFinding(_apart(finding), code, "no program", "", self.folder, is_accepted))
+            found.append(ListedFinding(_mark_other_build(finding), code, "no program", "", self.folder, is_accepted))
         return found
 
     def _accept(self, entries: Sequence[KnownAnomaly], *, only_new: bool) -> None:
         """Mark the accepted findings and crashes, and fill ``known``. An entry for a run's panic also counts here."""
         for entry in entries:
             described = [
-                each
-                for each in self.findings
-                if each.is_described_by(entry)
-                or (each.anomaly == CRASH and entry.describes(CRASH, as_in_a_run(each.violation.explanation)))
+                finding
+                for finding in self.findings
+                if finding.is_described_by(entry)
+                or (finding.anomaly == CRASH and entry.describes(CRASH, as_in_a_run(finding.violation.explanation)))
             ]
-            sentences = (each.sentence for each in self.loose_crashes())
-            crashes = [each for each in sentences if entry.describes(CRASH, as_in_a_run(each))]
+            sentences = (crash.sentence for crash in self.loose_crashes())
+            crashes = [sentence for sentence in sentences if entry.describes(CRASH, as_in_a_run(sentence))]
             examples = [
-                Anomaly(entry.anomaly, [], text) for text in (*(each.signature for each in described), *crashes)
+                Anomaly(entry.anomaly, [], text) for text in (*(finding.signature for finding in described), *crashes)
             ]
             self.known.append(AcceptedAnomaly.of(entry, len(examples), [] if entry.expired else examples))
             if not entry.expired:
                 self.accepted_crashes += crashes
-                for each in described:
-                    each.known = entry.label
-        for each in self.findings:
-            if only_new and each.recognised and each.match and not each.known:
+                for finding in described:
+                    finding.known = entry.label
+        for finding in self.findings:
+            if only_new and finding.recognised and finding.match and not finding.known:
                 self.known.append(
-                    AcceptedAnomaly.of_shipped(each.recognised, 1, [Anomaly(each.anomaly, [], each.signature)])
+                    AcceptedAnomaly.of_shipped(finding.recognised, 1, [Anomaly(finding.anomaly, [], finding.signature)])
                 )
-                each.known = self.known[-1].label
+                finding.known = self.known[-1].label
         self.warnings += filter(None, (entry.warning() for entry in entries_of([self.known])))
 
     def _set_exit_codes(self) -> list[str]:
         """Give each finding its exit code. Return the broken rules that only resemble a known bug."""
         advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
         unproved: list[str] = []
-        for each in self.findings:
-            code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
-            if each.crowding and code == ExitCode.ANOMALY:
+        for finding in self.findings:
+            code = _OF_LIBRARY[self.client_anomalies] if finding.violation.by_library else ExitCode.ANOMALY
+            if finding.crowding and code == ExitCode.ANOMALY:
                 code = ExitCode.UNKNOWN
-            how = advisory.get(failing_option(each.anomaly), "fail")
-            if not how and each.recognised:  # a broken rule that is a known bug, or may be one
-                code = ExitCode.VALID if each.match else ExitCode.UNKNOWN
-                unproved += [each.anomaly] if code and not each.known else []
-            is_reported = how == "report"
-            is_reported |= self.excuses_base and each.is_of_base
-            each.exit_code = ExitCode.VALID if each.known or is_reported else code
+            how = advisory.get(failing_option(finding.anomaly), "fail")
+            if not how and finding.recognised:  # a broken rule that is a known bug, or may be one
+                code = ExitCode.VALID if finding.match else ExitCode.UNKNOWN
+                unproved += [finding.anomaly] if code and not finding.known else []
+            is_reported = how == "report" or (self.excuses_base and finding.is_of_base)
+            finding.exit_code = ExitCode.VALID if finding.known or is_reported else code
         return unproved
 
     def conclude(
@@ -236,12 +235,16 @@ class FuzzResult(msgspec.Struct):
         """
         self._accept(entries, only_new=only_new)
         unproved = self._set_exit_codes()
-        new = [each for each in self.findings if not each.known]
-        anomalies = sum(each.exit_code == ExitCode.ANOMALY and each.anomaly != CHANGE for each in new)
-        changes = count(changed, "change") if (changed := sum(each.anomaly == CHANGE for each in new)) else ""
-        has_new_crash = any(each.finding.name == CRASH and each.code for each in self.listed())
-        of_base = any(each.finding.only_reported and not failing_option(each.finding.name) for each in self.listed())
-        doubts = [f"{it.anomaly} on a crowded machine ({it.crowding})" for it in new if it.exit_code and it.crowding]
+        new = [finding for finding in self.findings if not finding.known]
+        anomalies = sum(finding.exit_code == ExitCode.ANOMALY and finding.anomaly != CHANGE for finding in new)
+        changes = count(changed, "change") if (changed := sum(finding.anomaly == CHANGE for finding in new)) else ""
+        has_new_crash = any(entry.finding.name == CRASH and entry.code for entry in self.listed())
+        of_base = any(entry.finding.only_reported and not failing_option(entry.finding.name) for entry in self.listed())
+        doubts = [
+            f"{finding.anomaly} on a crowded machine ({finding.crowding})"
+            for finding in new
+            if finding.exit_code and finding.crowding
+        ]
         is_cut_short = self.crashes and not is_continued_after_crash
         is_feed_stuck = 2 * self.steps.get(SUBSCRIBE, 0) < self.subscriptions
         is_unstable = self.unstable > MOST_UNSTABLE * self.drawn
@@ -255,7 +258,7 @@ class FuzzResult(msgspec.Struct):
             (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
             (doubts, ExitCode.UNKNOWN, f"Unknown: {next(iter(doubts), '')}"),
             (unproved, ExitCode.UNKNOWN, "Unknown: TiKV broke a rule, and nothing shows whether a known bug did that"),
-            (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
+            (any(finding.exit_code for finding in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (is_unstable, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),
             (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
@@ -264,15 +267,15 @@ class FuzzResult(msgspec.Struct):
             (missed, ExitCode.UNKNOWN, f"Unknown: no program had {listed(missed)}"),
             (changes, ExitCode.VALID, f"Valid, with {changes} since {self.against}"),
             (of_base, ExitCode.VALID, f"Valid, but {OTHER_BUILD} has an anomaly"),
-            (any(each.is_only_reported for each in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
+            (any(finding.is_only_reported for finding in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
             (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
         )
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
-        is_suspicious = client_ended or is_feed_stuck or is_unstable or any(each.exit_code for each in new)
+        is_suspicious = client_ended or is_feed_stuck or is_unstable or any(finding.exit_code for finding in new)
         self.only_fell_short = self.exit_code == ExitCode.UNKNOWN and not is_suspicious
 
 
-def _apart(finding: Finding) -> Finding:
+def _mark_other_build(finding: Finding) -> Finding:
     """Mark the signature of a crash that is only reported, so that no search groups it with the tested build's."""
     if finding.name != CRASH or not finding.only_reported:
         return finding

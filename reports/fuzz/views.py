@@ -75,7 +75,7 @@ def fuzz_facts(result: FuzzResult) -> dict[str, str]:
         "feed": followed if result.subscriptions else "",
         "not run": "; ".join(f"{times} times: {error}" for error, times in result.errors.items()),
         "left out": "; ".join(f"{listed(kinds)} ({reason})" for reason, kinds in reasons.items()),
-        "crash": " ".join(each.sentence for each in result.loose_crashes()),
+        "crash": " ".join(crash.sentence for crash in result.loose_crashes()),
         "warning": "; ".join(result.warnings),
     }
     return {name: text for name, text in facts.items() if text}
@@ -84,7 +84,9 @@ def fuzz_facts(result: FuzzResult) -> dict[str, str]:
 def _compared(result: FuzzResult) -> str:
     if not result.against or not result.drawn:
         return ""
-    unstable, diverged = (f"{each:,} ({each / result.drawn:.1%})" for each in (result.unstable, result.diverged))
+    unstable, diverged = (
+        f"{programs:,} ({programs / result.drawn:.1%})" for programs in (result.unstable, result.diverged)
+    )
     return f"{unstable} dropped as unstable; {diverged} cut short by a change"
 
 
@@ -141,7 +143,7 @@ def _result(step: Step, outcome: StepOutcome) -> str:
     if outcome.status != "ok":
         return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {printable(outcome.error, 90)}"
     if outcome.streams:
-        return ", ".join(_event(each) for each in outcome.streams[-1].events if each.kind != "resolved")
+        return ", ".join(_event(event) for event in outcome.streams[-1].events if event.kind != "resolved")
     values = ", ".join(f"{key} = {value}" if value else f"no {key}" for key, value in outcome.values)
     return values or ("nothing" if step.call in SCANS else "" if step.call in FAULTS else "ok")
 
@@ -154,8 +156,8 @@ def _event(event: FeedEvent) -> str:
 
 def fuzz_headline(result: FuzzResult) -> str:
     """Return the verdict. After an anomaly, it also names the first one, or its panic."""
-    causes = [each for each in new_first(result.listed()) if each.code == ExitCode.ANOMALY]
-    causes = [each for each in causes if each.finding.name != CHANGE]
+    causes = [entry for entry in new_first(result.listed()) if entry.code == ExitCode.ANOMALY]
+    causes = [cause for cause in causes if cause.finding.name != CHANGE]
     if result.exit_code != ExitCode.ANOMALY or not causes:
         return result.headline
     return f"{result.headline} ({printable(causes[0].label, _TITLE)})"
@@ -171,10 +173,10 @@ def _in_short(result: FuzzResult, resume: str) -> str:
     code, findings, facts = ExitCode(result.exit_code), result.listed(), fuzz_facts(result)
     screen = FirstScreen(fuzz_headline(result), code)
     add_leading_finding(screen, findings, code)
-    if code == ExitCode.UNKNOWN and not any(each.code == code for each in findings):
+    if code == ExitCode.UNKNOWN and not any(entry.code == code for entry in findings):
         screen.incident("next", _ADVICE, 2)
     add_finding_notices(screen, findings)
-    add_known_notices(screen, [each for each in entries_of([result.known]) if each.covers])
+    add_known_notices(screen, [entry for entry in entries_of([result.known]) if entry.covers])
     for warning in result.warnings:
         screen.notice("warning", warning)
     unverified = [kind for kind, times in result.faults.items() if not times]
@@ -237,12 +239,14 @@ def _access_options(words: list[str]) -> list[str]:
 
 def _new_first(result: FuzzResult) -> list[FuzzFinding]:
     ordered = [result.findings[at] for at in list_order(result.listed()) if at < len(result.findings)]
-    return sorted(ordered, key=lambda each: (bool(each.known), each.anomaly == CHANGE))
+    return sorted(ordered, key=lambda finding: (bool(finding.known), finding.anomaly == CHANGE))
 
 
 def render_fuzz(result: FuzzResult) -> str:
     """Return the verdict, the facts and the findings of a fuzz run as an HTML page."""
-    findings = [(each, Path(each.folder).name, step_table(each), setting_of(each)) for each in _new_first(result)]
+    findings = [
+        (finding, Path(finding.folder).name, step_table(finding), setting_of(finding)) for finding in _new_first(result)
+    ]
     return render_page(
         "fuzz/page",
         fuzz_headline(result),
@@ -258,12 +262,16 @@ def render_fuzz(result: FuzzResult) -> str:
 def outcomes_of(result: FuzzResult) -> dict[str, RunOutcome]:
     """Return test outcomes for CI: one per finding that is not accepted, by signature, and one for the whole run."""
     outcomes: dict[str, RunOutcome] = {}
-    for each in filter(lambda each: each.exit_code, _new_first(result)):
-        text = " ".join(filter(None, (each.recognised and each.recognised.sentence, each.violation.explanation)))
-        name = f"{each.signature}, {Path(each.folder).name}" if each.signature in outcomes else each.signature
-        outcomes[name] = RunOutcome(ExitCode(each.exit_code), result.folder, heading_of(each), text)
+    for finding in filter(lambda found: found.exit_code, _new_first(result)):
+        text = " ".join(
+            filter(None, (finding.recognised and finding.recognised.sentence, finding.violation.explanation))
+        )
+        name = (
+            f"{finding.signature}, {Path(finding.folder).name}" if finding.signature in outcomes else finding.signature
+        )
+        outcomes[name] = RunOutcome(ExitCode(finding.exit_code), result.folder, heading_of(finding), text)
     is_explained = (
-        not result.loose_crashes() and worst_code(each.code for each in outcomes.values()) == result.exit_code
+        not result.loose_crashes() and worst_code(outcome.code for outcome in outcomes.values()) == result.exit_code
     )
     code = ExitCode.VALID if outcomes and is_explained else ExitCode(result.exit_code)
     summary = "; ".join(f"{name}: {text}" for name, text in fuzz_facts(result).items())
