@@ -8,7 +8,18 @@
 //   - With -backups, it coordinates backups, restores and ingests (package backups).
 //   - With the only argument -relay, it is the relay of Raft messages (package relay).
 //
-// The packages share no global: this one makes what they have in common, and passes it to them.
+// The packages share no global: this one makes what they have in common, and passes it to them. Their jobs:
+//
+//	driver, protocol, reads, witness      the calls of client-go, and what their requests prove
+//	table                                 the queries that TiDB would send to the coprocessor
+//	admin, feed, records, stalls          the harness's own work: garbage and locks, change feed, MVCC records, probes
+//	backups                               backups, restores, ingests and flashbacks
+//	faults, trace                         disturb single requests; record all requests
+//	tap, audit                            a proxy for another client library; the rules for its requests
+//	relay, transcript                     a proxy between the stores; the record of their Raft messages
+//	fuzz, steps                           carry out programs; each finding gets a copy of steps
+//	single                                sends single requests; each such finding gets a copy
+//	access, forward, rpc, packed, recent  helpers that several packages share
 package main
 
 import (
