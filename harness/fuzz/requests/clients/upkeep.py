@@ -163,7 +163,7 @@ def flashback(world: World, step: Step) -> Play[None]:
 def _harmless_to_flashback(world: World) -> list[Client]:
     """Return the clients whose locks a flashback can roll back without meeting a known bug.
 
-    A lock in memory can make the flashback hang (docs/findings/stuck-flashback.md), and two holders of a shared lock make
+    A lock in memory can block the flashback (docs/findings/stuck-flashback.md), and two holders of a shared lock make
     the store panic (docs/findings/shared-lock-panic.md).
     """
     clients = [client for client in world.clients.values() if not (client.asked and "memory-locks" in world.settings)]
