@@ -36,7 +36,7 @@ class Advisory(msgspec.Struct, frozen=True):
         return Advisory(
             RULE_CHECKER,
             rules.totals(),
-            [Anomaly.of_rule(each) for each in rules.broken],
+            [Anomaly.of_rule(rule) for rule in rules.broken],
             "" if rules.checked or rules.broken else "the run has no recorded messages that a rule could check",
             [phrase for phrase, applies in limits.items() if applies],
         )

@@ -62,7 +62,7 @@ class Sample(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return the sample of this process's slot."""
         slot = current_slot()
         ticks = (counted.idle, counted.foreign, counted.stolen)
-        idle, foreign, stolen = (round(max(each, 0) / counted.total, 2) for each in ticks)
+        idle, foreign, stolen = (round(max(spent, 0) / counted.total, 2) for spent in ticks)
         stall, write_ms = round(counted.memory_stall_s / counted.seconds, 2), counted.write_ms // max(counted.writes, 1)
         return Sample(time_ns, round(counted.seconds, 1), idle, foreign, stolen, slot.jobs, slot.share, stall, write_ms)
 
@@ -88,18 +88,18 @@ MACHINE: Final[Record[Sample]] = Record("machine.jsonl", Sample)
 
 def crowding_in(samples: Iterable[Sample]) -> str:
     """Return the first crowding among the samples, as a clause; empty if there is none."""
-    return next(filter(None, (each.crowding() for each in samples)), "")
+    return next(filter(None, (sample.crowding() for sample in samples)), "")
 
 
 def crowding_during(samples: Sequence[Sample], start_ns: int, end_ns: int) -> str:
     """Return the crowding that can explain a stall between these times; empty if there was too little."""
     near = [
-        each
-        for each in samples
-        if each.time >= start_ns - _MARGIN_NS and each.time - each.seconds * SECOND <= end_ns + _MARGIN_NS
+        sample
+        for sample in samples
+        if sample.time >= start_ns - _MARGIN_NS and sample.time - sample.seconds * SECOND <= end_ns + _MARGIN_NS
     ]
-    crowded_s = sum(each.seconds for each in near if each.crowding())
-    return crowding_in(near) if crowded_s >= _OF_STALL * sum(each.seconds for each in near) else ""
+    crowded_s = sum(sample.seconds for sample in near if sample.crowding())
+    return crowding_in(near) if crowded_s >= _OF_STALL * sum(sample.seconds for sample in near) else ""
 
 
 @contextlib.contextmanager

@@ -67,5 +67,7 @@ def sum_known(numbers: Iterable[int | None]) -> int | None:
 def total_reach(runs: Iterable[Reach]) -> Reach:
     """Add up the counts of server events over several runs."""
     found = list(runs)
-    counts = {row: sum_known(each.counts.get(row) for each in found) for row in ROWS}
-    return Reach(counts, next((each.why for each in found if each.why), ""), shared=any(each.shared for each in found))
+    counts = {row: sum_known(reach.counts.get(row) for reach in found) for row in ROWS}
+    return Reach(
+        counts, next((reach.why for reach in found if reach.why), ""), shared=any(reach.shared for reach in found)
+    )

@@ -90,7 +90,7 @@ class Build(NamedTuple):
     def has_commit_of_release(self) -> bool:
         """Whether it was built from the commit of the release whose version it reports."""
         commit = bug_list().commits[self.component].get(self.name)
-        return bool(commit and self.commits and all(each.startswith(commit) for each in self.commits))
+        return bool(commit and self.commits and all(reported.startswith(commit) for reported in self.commits))
 
     @property
     def has_image_of_release(self) -> bool:
@@ -147,7 +147,7 @@ def only_in(one: Sequence[Build], other: Sequence[Build]) -> list[KnownBug]:
 def newest_patch(build: Build) -> str:
     """Return the newest release that the list has in the line of a build, or else in any line."""
     releases = bug_list().commits[build.component]
-    return max([each for each in releases if _line(each) == _line(build.version)] or releases, key=numbers_of)
+    return max([release for release in releases if _line(release) == _line(build.version)] or releases, key=numbers_of)
 
 
 def _rank(bug: KnownBug) -> tuple[bool, bool, int]:
@@ -184,12 +184,12 @@ def _may_lack_fix(build: Build, fixed_in: Sequence[str]) -> bool:
 
 
 def _next_fix(build: Build, fixed_in: Sequence[str]) -> str:
-    in_line = [each for each in fixed_in if _line(each) == _line(build.version)]
+    in_line = [release for release in fixed_in if _line(release) == _line(build.version)]
     return max(in_line or fixed_in, key=numbers_of)
 
 
 def _has_finding(build: Build, finding: ShippedFinding) -> bool:
     """Return whether a release is as new as one in which an open finding began, or one of its line that showed it."""
-    seen = [each for each in finding.seen if _line(each) == _line(build.version)]
-    follows_sighting = any(numbers_of(each) <= numbers_of(build.version) for each in seen)
+    seen = [release for release in finding.seen if _line(release) == _line(build.version)]
+    follows_sighting = any(numbers_of(release) <= numbers_of(build.version) for release in seen)
     return build.is_release and (bool(finding.since) or follows_sighting)

@@ -60,7 +60,7 @@ class AcceptedAnomaly(KnownAnomaly, frozen=True):
     @staticmethod
     def of_shipped(match: Recognition, count: int, anomalies: Sequence[Anomaly]) -> AcceptedAnomaly:
         """Return the entry for ``count`` anomalies that ``--only-new`` accepts; ``anomalies`` has at least one."""
-        examples = [replace(each, recognition=match) for each in anomalies]
+        examples = [replace(anomaly, recognition=match) for anomaly in anomalies]
         return AcceptedAnomaly(examples[0].name, match.title, match.link, "", count=count, anomalies=examples)
 
     @property
@@ -152,7 +152,7 @@ class Results(msgspec.Struct):
 
     def broken_rule_of(self, anomaly: Anomaly) -> BrokenRule | None:
         """Return the broken rule for which an anomaly stands; None for any other anomaly."""
-        return next((each for each in self.broken_rules() if each.label == anomaly.rule), None)
+        return next((rule for rule in self.broken_rules() if rule.label == anomaly.rule), None)
 
     def advisories(self) -> list[Advisory]:
         """Return the outcome of each advisory check. Two of them are stored in released fields of their own."""
@@ -169,23 +169,27 @@ class Results(msgspec.Struct):
 
     def only_reported(self) -> list[Anomaly]:
         """Return the findings of advisory checks that are neither in a verdict nor accepted."""
-        judged = {_identity(each) for each in (*self.anomalies(), *self.accepted())}
-        return [each for advisory in self.advisories() for each in advisory.found if _identity(each) not in judged]
+        judged = {_identity(anomaly) for anomaly in (*self.anomalies(), *self.accepted())}
+        return [
+            finding for advisory in self.advisories() for finding in advisory.found if _identity(finding) not in judged
+        ]
 
     def with_recognitions(self, recognise: Callable[[Anomaly], Recognition | None]) -> Results:
         """Return a copy in which all anomalies and advisory findings name the known bug that they resemble."""
 
         def labelled(anomalies: Iterable[Anomaly]) -> list[Anomaly]:
-            return [replace(each, recognition=recognise(each) or msgspec.UNSET) for each in anomalies]
+            return [replace(anomaly, recognition=recognise(anomaly) or msgspec.UNSET) for anomaly in anomalies]
 
-        copy = replace(self, verdicts=[replace(each, anomalies=labelled(each.anomalies)) for each in self.verdicts])
+        copy = replace(
+            self, verdicts=[replace(verdict, anomalies=labelled(verdict.anomalies)) for verdict in self.verdicts]
+        )
         if self.rules:
-            broken = [replace(each, recognised=recognise(Anomaly.of_rule(each))) for each in self.rules.broken]
+            broken = [replace(rule, recognised=recognise(Anomaly.of_rule(rule))) for rule in self.rules.broken]
             copy.rules = replace(self.rules, broken=broken)
         if self.leaks:
             copy.leaks = replace(self.leaks, found=labelled(self.leaks.found))
         if self.advisory:
-            copy.advisory = [replace(each, found=labelled(each.found)) for each in self.advisory]
+            copy.advisory = [replace(advisory, found=labelled(advisory.found)) for advisory in self.advisory]
         return copy
 
     def peaks(self) -> dict[str, int]:
@@ -201,12 +205,12 @@ class Results(msgspec.Struct):
 
     def lost_in_disaster(self) -> str:
         """Return a phrase on the transfers that a disaster has cost; empty if there are none, or if that is unknown."""
-        is_judged = any(each.checker == "disaster" and each.valid != "unknown" for each in self.verdicts)
+        is_judged = any(verdict.checker == "disaster" and verdict.valid != "unknown" for verdict in self.verdicts)
         return loss_words(self.details_of("audit"), self.details_of("drill")) if is_judged else ""
 
     def permitted_loss(self) -> str:
         """Return ``lost_in_disaster`` with the remark that TiKV permits it; empty if the loss broke a promise."""
-        names = {*self.counts(), *(each.name for each in self.accepted())}
+        names = {*self.counts(), *(anomaly.name for anomaly in self.accepted())}
         lost = self.lost_in_disaster()
         return lost + PERMITTED if lost and names.isdisjoint(FORBIDDEN_LOSSES) else ""
 

@@ -124,13 +124,13 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         If the bug has a fix, the anomaly is known only if each version certainly lacks it. Versions that are all older
         than the bug get no label.
         """
-        new_enough = [each for each in versions or [""] if not is_before(each, self.since)]
+        new_enough = [version for version in versions or [""] if not is_before(version, self.since)]
         if not new_enough:
             return None
         return self._label("matches" if all(map(self.is_expected_in, new_enough)) else "regression")
 
     def _label(self, relation: Literal["matches", "resembles", "regression"]) -> Recognition:
-        seen, read = (f"{self.component} {each}" if each else "" for each in (self.versions, self.read))
+        seen, read = (f"{self.component} {phrase}" if phrase else "" for phrase in (self.versions, self.read))
         return Recognition(self.id, self.title, self.link, seen, relation, read, self.fixed_in)
 
 
@@ -138,7 +138,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def shipped_findings() -> Mapping[str, ShippedFinding]:
     """Return the shipped findings by their ids, in the order of the manual."""
     content = tomllib.loads(_LIST.read_text(encoding="utf-8"))
-    return {each.id: each for each in msgspec.convert(content["finding"], list[ShippedFinding])}
+    return {finding.id: finding for finding in msgspec.convert(content["finding"], list[ShippedFinding])}
 
 
 def is_before(version: str, firsts: Sequence[str]) -> bool:

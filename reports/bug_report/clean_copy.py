@@ -81,7 +81,7 @@ class CleanCopy:
         if not self.hides_cluster:
             self._copy_records(leading)
             self._copy(self._clean_json, source.reach)
-            self._copy_records([each for each in records if isinstance(each, Record)])
+            self._copy_records([record for record in records if isinstance(record, Record)])
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
             self._copy_records(records)
         if source.is_long:
@@ -114,7 +114,7 @@ class CleanCopy:
         for path in paths:
             inside = path.relative_to(self._source.path)
             name = inside.as_posix().removesuffix(".gz")
-            links = [each for each in (inside, *inside.parents[:-1]) if (self._source.path / each).is_symlink()]
+            links = [part for part in (inside, *inside.parents[:-1]) if (self._source.path / part).is_symlink()]
             if links:
                 self.left_out[links[-1].as_posix()] = "it is a symbolic link"
             elif path.exists() and name not in self.names:

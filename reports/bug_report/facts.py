@@ -57,7 +57,7 @@ def issue_facts(copy: CleanCopy, spec: RunSpec, results: Results, anomaly: Anoma
     header = {name: fact for name, fact in run_facts(folder).items() if name != "cluster" or not copy.hides_cluster}
     commits = {f"commit of {role}": listed(hashes) for role, hashes in servers.git_hashes.items() if hashes}
     machine = servers.machine or {"servers": "not recorded"}
-    counts = [f"{each.checker}: {anomaly_counts(each.counts)}" for each in results.verdicts if each.counts]
+    counts = [f"{verdict.checker}: {anomaly_counts(verdict.counts)}" for verdict in results.verdicts if verdict.counts]
     has_scenario = spec.faults is not None and SCENARIO in copy.names
     return IssueFacts(
         versions=named_lines(header | commits),
@@ -80,7 +80,7 @@ def _title(results: Results, anomaly: Anomaly) -> str:
     """Return a title for the issue: the anomaly, the workload, and the kinds of the faults at that time."""
     if anomaly.rule:
         return f"The messages between stores break the rule {anomaly.rule}"
-    kinds = list(dict.fromkeys(each.kind for each in anomaly.faults or ()))
+    kinds = list(dict.fromkeys(fault.kind for fault in anomaly.faults or ()))
     faults = f" under {'the faults' if kinds[1:] else 'the fault'} {listed(kinds)}" if 0 < len(kinds) <= _KINDS else ""
     return f"{title_start(anomaly.name, anomaly.about.place)} in the workload {results.workload}{faults}"
 

@@ -12,16 +12,18 @@ from quorumquake.reports.words.known_matches import LONGEST_EXAMPLE
 def known_sentences(anomalies: Iterable[Anomaly]) -> list[str]:
     """Return a sentence with the link for each known bug that these anomalies match or resemble."""
     sentences = (
-        each.recognised.sentence_on(f"The broken rule {each.rule}" if each.rule else f"The anomaly {each.name}")
-        for each in anomalies
-        if each.recognised
+        anomaly.recognised.sentence_on(
+            f"The broken rule {anomaly.rule}" if anomaly.rule else f"The anomaly {anomaly.name}"
+        )
+        for anomaly in anomalies
+        if anomaly.recognised
     )
     return [printable(sentence, LONGEST_EXAMPLE) for sentence in dict.fromkeys(sentences)]
 
 
 def known_advice(anomalies: list[Anomaly]) -> list[str]:
     """Return the sentences on the known bugs, and the advice to read about each bug before filing an issue."""
-    links = dict.fromkeys(printable(each.recognised.link, 200) for each in anomalies if each.recognised)
+    links = dict.fromkeys(printable(anomaly.recognised.link, 200) for anomaly in anomalies if anomaly.recognised)
     return [*known_sentences(anomalies), *map(_advice_on, links)]
 
 

@@ -139,16 +139,16 @@ def _short_scenario(facts: IssueFacts) -> str:
 
 def _rules_part(broken: Sequence[BrokenRule], room: int) -> str:
     lines = []
-    for each in broken:
-        first = each.breaches[0]
-        lines += [f"# {rule_heading(each)}", *_wrapped([first.explanation, *each.doubts(), *message_lines(first)])]
+    for rule in broken:
+        first = rule.breaches[0]
+        lines += [f"# {rule_heading(rule)}", *_wrapped([first.explanation, *rule.doubts(), *message_lines(first)])]
     return _titled("Broken rules, each with its first breach", lines, room)
 
 
 def _story_parts(story: Story) -> list[str]:
     transactions = [
-        [each.label, str(each.start_ts or "-"), str(each.commit_ts or "-"), each.outcome, each.title, each.role]
-        for each in story.transactions
+        [txn.label, str(txn.start_ts or "-"), str(txn.commit_ts or "-"), txn.outcome, txn.title, txn.role]
+        for txn in story.transactions
     ]
     crash = [f"{story.crash.node}: {story.crash.panic}", *story.crash.backtrace] if story.crash else []
     logs = [f"{instant(line.time)} {line.node} {line.text}" for line in story.logs]
@@ -158,7 +158,9 @@ def _story_parts(story: Story) -> list[str]:
         _titled("Transactions", _aligned(transactions, ["", "start_ts", "commit_ts", "outcome", "", ""])),
         _titled("Panic", crash, _MEDIUM),
         _titled("MVCC records", [line for table in story.versions for line in _version_lines(table)], _LARGE),
-        _titled("Faults that touched these operations or regions", _wrapped(each.sentence for each in story.touching)),
+        _titled(
+            "Faults that touched these operations or regions", _wrapped(fault.sentence for fault in story.touching)
+        ),
         _folded("Requests and events", _request_lines(story.steps), _LARGE),
         _folded("Lines of the servers' logs", logs, _MEDIUM),
         _titled("Missing evidence", _wrapped(story.missing)),

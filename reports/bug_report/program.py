@@ -46,7 +46,7 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
     anomaly = program_anomaly(finding)
     name = anomaly.name
     loose = result.loose_crashes()
-    reasons = [finding.violation.explanation] if finding else [each.sentence for each in loose]
+    reasons = [finding.violation.explanation] if finding else [crash.sentence for crash in loose]
     facts = finding.violation.facts if finding else loose[0].facts
     verdict = [describe_anomaly(name)[0], *([HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
     what = [f"{Path(finding.folder).name}/program.json"] if finding else ["--seed", str(result.seed)]
@@ -83,7 +83,9 @@ def _public_options(words: list[str]) -> list[str]:
 def _program_lines(finding: FuzzFinding, *, hides_cluster: bool) -> list[str]:
     """Return the table of a program's steps. Errors may quote the bounds of a cluster's regions."""
     if hides_cluster:
-        outcomes = tuple(msgspec.structs.replace(each, error=each.error and REMOVED) for each in finding.trace.outcomes)
+        outcomes = tuple(
+            msgspec.structs.replace(outcome, error=outcome.error and REMOVED) for outcome in finding.trace.outcomes
+        )
         finding = msgspec.structs.replace(finding, trace=msgspec.structs.replace(finding.trace, outcomes=outcomes))
     table = step_table(finding)
     if finding.trace.program.requests:

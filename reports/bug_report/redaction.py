@@ -22,10 +22,10 @@ def without_cluster_details(value: Any) -> Any:
     if isinstance(value, str):
         return _BOUNDS.sub(f" {REMOVED}", value)
     if isinstance(value, list):
-        return [without_cluster_details(each) for each in value]
+        return [without_cluster_details(element) for element in value]
     if not isinstance(value, dict):
         return value
-    kept = {name: without_cluster_details(each) for name, each in value.items() if name not in _QUOTING}
+    kept = {name: without_cluster_details(content) for name, content in value.items() if name not in _QUOTING}
     if error := kept.get("error"):
         word = str(error[0] if isinstance(error, list) else error)
         kept["error"] = word if _ERROR_WORD.fullmatch(word) else REMOVED

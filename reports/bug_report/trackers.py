@@ -78,7 +78,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     broken = results.broken_rule_of(anomaly)
     if failing_option(anomaly.name):  # these may be in no verdict
         return TIKV._replace(doubt="the client library") if broken and broken.may_be_of_library else TIKV
-    verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
+    verdict = next(verdict for verdict in results.verdicts if anomaly in verdict.anomalies)
     if verdict.checker == SERVERS:
         return server_tracker(anomaly.about.node, description)
     # With other libraries than tikv-client, the servers may have lost the missing part of a commit.
@@ -90,7 +90,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
         is_of_members = anomaly.name == "stalled-agreement" and not anomaly.about.regions
         return PD if anomaly.name == "stalled-timestamps" or is_of_members else TIKV
     tracker = PD if results.workload == "tso" else TIKV
-    has_gaps = any(each.checker == TAP and each.assumed for each in results.verdicts)
+    has_gaps = any(other.checker == TAP and other.assumed for other in results.verdicts)
     is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"
     return tracker._replace(doubt="the client library") if is_undecided else tracker
 
@@ -105,7 +105,7 @@ def server_tracker(node: str, description: Mapping[str, Any]) -> Tracker:
     tables = [description.get(name) for name in ("nodes", "advertised")]
     names = [node, *(table.get(node) for table in tables if isinstance(table, dict))]
     stores = description.get("stores")
-    known = [each.get("address") if isinstance(each, dict) else each for each in stores or ()]
+    known = [store.get("address") if isinstance(store, dict) else store for store in stores or ()]
     if any(name in known for name in filter(None, names)):
         return TIKV
     if any(name in (description.get("pd") or ()) for name in filter(None, names)) or _PD_NAME.fullmatch(node):

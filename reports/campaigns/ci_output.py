@@ -60,11 +60,11 @@ def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
             case = ET.SubElement(suite, "testcase", classname="quorumquake", name=printable(run), time="0")
             ET.SubElement(case, "skipped", type="budget", message=printable(outcome.summary, _TEXT))
     reported = reported_in(outcomes.values())
-    for each in reported:
-        name = printable(f"{each.status}: {each.title}", _TEXT)
+    for listed in reported:
+        name = printable(f"{listed.status}: {listed.title}", _TEXT)
         case = ET.SubElement(suite, "testcase", classname="quorumquake.reported", name=name, time="0")
-        message = f"{reported_phrase(each.finding)}; {each.where}"
-        ET.SubElement(case, "skipped", type="reported", message=message).text = printable(each.finding.summary, _TEXT)
+        message = f"{reported_phrase(listed.finding)}; {listed.where}"
+        ET.SubElement(case, "skipped", type="reported", message=message).text = printable(listed.finding.summary, _TEXT)
     skipped = [(entry, entry.problem() or entry.words(len(outcomes))) for entry in known_in(outcomes.values())]
     for entry, message in skipped:
         case = ET.SubElement(suite, "testcase", classname="quorumquake.known", name=f"known: {entry.name}", time="0")
@@ -96,11 +96,13 @@ def annotate_github(
     for number, (name, outcome) in enumerate(bad[:_ANNOTATIONS], start=1):
         text = printable(outcome.summary, _TEXT)
         if number == _ANNOTATIONS < len(bad):
-            others = runs_headline([each.verdict for _, each in bad[number:]])
+            others = runs_headline([unlisted.verdict for _, unlisted in bad[number:]])
             text += f"\nThe summary of the job also lists {others}."
         _annotate("error", f"{name}: {outcome.headline}", text)
-    for each in reported_in(outcomes.values()):
-        _annotate("warning", f"{reported_phrase(each.finding)}; {each.where}", printable(each.finding.summary, _TEXT))
+    for listed in reported_in(outcomes.values()):
+        _annotate(
+            "warning", f"{reported_phrase(listed.finding)}; {listed.where}", printable(listed.finding.summary, _TEXT)
+        )
     entries = known_in(outcomes.values())
     for warning in filter(None, (entry.warning() for entry in entries)):
         _annotate("warning", "known anomalies", escaped(warning))
@@ -123,7 +125,7 @@ def _summary_lines(outcomes: Mapping[str, RunOutcome], tested: str, limits: Mapp
         lines += ["", "| limit | measured |", "|---|---|", *rows]
     if entries := known_in(outcomes.values()):
         lines += ["", "| known | |", "|---|---|"]
-        lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
+        lines += [_row(entry.name, entry.problem() or entry.words(len(outcomes))) for entry in entries]
     for line in bugs_lines(outcomes.values()):
         lines += ["", f"Known bugs: {text_cell(printable(line, _TEXT))}"]
     return lines
@@ -158,5 +160,5 @@ def _escape(text: str) -> str:
 
 def _remarks(outcome: RunOutcome) -> list[str]:
     """Return a phrase for each broken rule that a run only reports, and for each of its warnings."""
-    warnings = [printable(f"{each.name}: {each.text}", _TEXT) for each in shown_warnings(outcome)]
+    warnings = [printable(f"{warning.name}: {warning.text}", _TEXT) for warning in shown_warnings(outcome)]
     return [*map(reported_phrase, outcome.reported or ()), *warnings]

@@ -19,22 +19,22 @@ _LINES: Final = 2  # of a finding
 
 def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
     """Add a sentence for each finding, new ones first, and a line that names the known bug which it is like."""
-    for each in new_first(findings):
-        for number, line in enumerate(_lines(each.sentence, each.extent, _LINES)):
-            page.verbatim("" if number else each.status, line)
-        if each.finding.recognised and not each.is_accepted:
-            page.verbatim("", printable(each.finding.recognised.brief, _WIDTH))
+    for listed in new_first(findings):
+        for number, line in enumerate(_lines(listed.sentence, listed.extent, _LINES)):
+            page.verbatim("" if number else listed.status, line)
+        if listed.finding.recognised and not listed.is_accepted:
+            page.verbatim("", printable(listed.finding.recognised.brief, _WIDTH))
 
 
 def add_finding_notices(screen: FirstScreen, findings: Sequence[ListedFinding]) -> None:
     """Add a sentence for each finding that is not accepted, new ones first."""
-    for each in new_first(findings):
-        if not each.is_accepted:
-            like = f"; {each.finding.recognised.brief}" if each.finding.recognised else ""
-            reported = ", only reported" if each.finding.only_reported else ""
-            most = _LINES + bool(like and each.status == "new")  # a resemblance must not crowd out what is new
-            for number, line in enumerate(_lines(each.sentence, f"{each.extent}{reported}{like}", most)):
-                screen.notice("" if number else each.status, line, 1)
+    for listed in new_first(findings):
+        if not listed.is_accepted:
+            like = f"; {listed.finding.recognised.brief}" if listed.finding.recognised else ""
+            reported = ", only reported" if listed.finding.only_reported else ""
+            most = _LINES + bool(like and listed.status == "new")  # a resemblance must not crowd out what is new
+            for number, line in enumerate(_lines(listed.sentence, f"{listed.extent}{reported}{like}", most)):
+                screen.notice("" if number else listed.status, line, 1)
 
 
 def _lines(sentence: str, remark: str, most: int) -> list[str]:
@@ -49,7 +49,7 @@ def _lines(sentence: str, remark: str, most: int) -> list[str]:
 
 def add_leading_finding(screen: FirstScreen, findings: Sequence[ListedFinding], code: ExitCode) -> None:
     """Explain the first finding that causes the exit code of a search, and add the command that repeats it."""
-    causes = [each for each in new_first(findings) if each.code == code != ExitCode.VALID]
+    causes = [listed for listed in new_first(findings) if listed.code == code != ExitCode.VALID]
     if not causes:
         return
     first = causes[0]

@@ -95,7 +95,7 @@ class ListedFinding(NamedTuple):
 
 def list_order(findings: Sequence[ListedFinding]) -> list[int]:
     """Return the indices of the findings, sorted by status, then by anomaly, then by the length of their programs."""
-    groups = [(each.status, each.finding.name) for each in findings]
+    groups = [(listed.status, listed.finding.name) for listed in findings]
 
     def place(at: int) -> tuple[int, int, float]:
         return _STATUSES.index(groups[at][0]), groups.index(groups[at]), findings[at].finding.steps or math.inf

@@ -41,15 +41,15 @@ def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
 
 def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
     """Return ``runs_headline`` for these runs, and say if they have missed what a gate or a drill requires."""
-    runs = [each for each in outcomes.values() if not (each.missing or each.drill or each.dropped)]
-    found = [finding.name for each in runs if each.verdict == "anomaly" for finding in each.findings]
-    missed = "; the gate requires more" if any(each.missing for each in outcomes.values()) else ""
-    if dropped := sum(len(each.dropped or ()) for each in outcomes.values()):
+    runs = [outcome for outcome in outcomes.values() if not (outcome.missing or outcome.drill or outcome.dropped)]
+    found = [finding.name for run in runs if run.verdict == "anomaly" for finding in run.findings]
+    missed = "; the gate requires more" if any(outcome.missing for outcome in outcomes.values()) else ""
+    if dropped := sum(len(outcome.dropped or ()) for outcome in outcomes.values()):
         missed += f"; the budget dropped {dropped:,} more"
-    drills = {each.verdict for each in outcomes.values() if each.drill}
+    drills = {outcome.verdict for outcome in outcomes.values() if outcome.drill}
     missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
-    losses = sum(any(map(is_permitted_loss, each.assumed)) for each in runs)
-    return runs_headline([each.verdict for each in runs], found) + missed + losses_words(losses)
+    losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
+    return runs_headline([run.verdict for run in runs], found) + missed + losses_words(losses)
 
 
 def losses_words(runs: int) -> str:
@@ -59,7 +59,7 @@ def losses_words(runs: int) -> str:
 
 def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:
     """Name the server events that no valid run has seen or measured; empty if there are none."""
-    tables = [each.reach for each in outcomes if each.reach and each.code == ExitCode.VALID]
+    tables = [outcome.reach for outcome in outcomes if outcome.reach and outcome.code == ExitCode.VALID]
     return missed_words(total_reach(tables), " in any valid run") if tables else ""
 
 
@@ -75,7 +75,7 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = 
         page.add(f"found: {listed(found)}")
     findings = findings_in(outcomes.values())
     # The names above do not distinguish two crashes, or a known bug from a new one.
-    if any(each.finding.name in CRASHES or each.finding.recognised for each in findings):
+    if any(row.finding.name in CRASHES or row.finding.recognised for row in findings):
         add_finding_lines(page, findings)
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
@@ -92,7 +92,9 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = 
             page.blank()
             page.add(f"{name}: {outcome.headline}")
             page.add(printable(outcome.summary, _TEXT), indent=2)
-            for sentence in dict.fromkeys(each.recognised.sentence for each in outcome.findings if each.recognised):
+            for sentence in dict.fromkeys(
+                finding.recognised.sentence for finding in outcome.findings if finding.recognised
+            ):
                 page.add(sentence, indent=2)
             if outcome.folder:
                 page.verbatim("  report", outcome.report)
@@ -102,8 +104,8 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = 
 
 def _add_remarks(page: Page, outcomes: Sequence[RunOutcome]) -> None:
     """Add the findings that are only reported, the warnings, and how hard the runs have tested."""
-    for each in reported_in(outcomes):
-        page.add(f"{each.status}: {reported_phrase(each.finding)}; {each.where}")
+    for row in reported_in(outcomes):
+        page.add(f"{row.status}: {reported_phrase(row.finding)}; {row.where}")
     for warning in warnings_in(outcomes):
         page.add(f"{warning.name}: {printable(warning.text, _TEXT)}")
     for line in bugs_lines(outcomes):
@@ -159,19 +161,21 @@ def shown_warnings(outcome: RunOutcome) -> list[RunWarning]:
 
 def bugs_lines(outcomes: Iterable[RunOutcome]) -> list[str]:
     """Return a line on the known bugs of each release that these runs have tested."""
-    return list(dict.fromkeys(each.effort.known_bugs for each in outcomes if each.effort and each.effort.known_bugs))
+    return list(
+        dict.fromkeys(outcome.effort.known_bugs for outcome in outcomes if outcome.effort and outcome.effort.known_bugs)
+    )
 
 
 def effort_facts(outcomes: Iterable[RunOutcome]) -> dict[str, str]:
     """Return by name which versions these runs have tested, how many operations succeeded, and the worst service."""
-    efforts = [each.effort for each in outcomes if each.effort]
+    efforts = [outcome.effort for outcome in outcomes if outcome.effort]
     if not efforts:
         return {}
-    done = [each.ok for each in efforts]
-    shares = [each.served_share for each in efforts if each.served_share is not None]
+    done = [effort.ok for effort in efforts]
+    shares = [effort.served_share for effort in efforts if effort.served_share is not None]
     worst = " in the worst run" if len(shares) > 1 and min(shares) < 1 else ""
     facts = {
-        "versions": "; ".join(dict.fromkeys(each.versions for each in efforts if each.versions)),
+        "versions": "; ".join(dict.fromkeys(effort.versions for effort in efforts if effort.versions)),
         "operations": f"{sum(done):,} ok" + (f"; {min(done):,} in the run with the fewest" if len(done) > 1 else ""),
         "served": served_words(min(shares)) + worst if shares else "",
     }

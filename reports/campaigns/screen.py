@@ -35,35 +35,41 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str,
     ``tested`` names their workloads and their cluster. ``index`` is the folder to index, by default that of the runs.
     """
     screen = FirstScreen(outcomes_headline(outcomes), code)
-    bad = {name: each for name, each in outcomes.items() if each.code not in (ExitCode.VALID, ExitCode.INTERRUPTED)}
-    if first := next((name for name, each in bad.items() if each.code == code), ""):
+    bad = {
+        name: outcome
+        for name, outcome in outcomes.items()
+        if outcome.code not in (ExitCode.VALID, ExitCode.INTERRUPTED)
+    }
+    if first := next((name for name, outcome in bad.items() if outcome.code == code), ""):
         _add_leading_run(screen, first, bad[first])
     add_finding_notices(screen, [*findings_in(outcomes.values()), *reported_in(outcomes.values())])
-    for name, each in bad.items():
-        if not each.findings:  # a limit or a requirement of a gate, which no report shows
-            screen.notice("limit" if each.broken_limits else each.verdict, f"{name}: {each.summary}")
+    for name, outcome in bad.items():
+        if not outcome.findings:  # a limit or a requirement of a gate, which no report shows
+            screen.notice("limit" if outcome.broken_limits else outcome.verdict, f"{name}: {outcome.summary}")
     _add_gaps_of_gate(screen, list(outcomes.values()))
-    for phrase, runs in Counter(phrase for each in outcomes.values() for phrase in each.assumed).items():
+    for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         screen.notice("lost" if is_permitted_loss(phrase) else "assumed", f"in {count(runs, 'valid run')}: {phrase}")
     add_known_notices(screen, known_in(outcomes.values()), "run")
     for warning in warnings_in(outcomes.values()):
         screen.notice(warning.name, warning.text)
     for line in bugs_lines(outcomes.values()):
         screen.notice(KNOWN_BUGS, line, 2, least=2)
-    screen.fact("not valid", "; ".join(name for name, each in bad.items() if not (each.missing or each.dropped)))
+    screen.fact(
+        "not valid", "; ".join(name for name, outcome in bad.items() if not (outcome.missing or outcome.dropped))
+    )
     screen.fact("tested", tested)
     _add_coverage(screen, list(outcomes.values()))
-    if folders := [Path(each.folder).parent for each in outcomes.values() if each.folder]:
+    if folders := [Path(outcome.folder).parent for outcome in outcomes.values() if outcome.folder]:
         screen.verbatim("index", command_text("report", str(index or os.path.commonpath(folders) or ".")))
     return screen.text("The report of each run has the rest, and --details prints more.")
 
 
 def _add_gaps_of_gate(screen: FirstScreen, outcomes: Sequence[RunOutcome]) -> None:
     """Say what to do about runs that a gate has dropped, or about events that it has missed."""
-    budget = next((each for each in outcomes if each.dropped), None)
+    budget = next((outcome for outcome in outcomes if outcome.dropped), None)
     if budget and budget.code == ExitCode.VALID:
         screen.notice("not run", budget.summary)
-    if any(each.missing for each in outcomes):
+    if any(outcome.missing for outcome in outcomes):
         screen.incident("next", "Give the gate more faults or longer runs, or let it require less.")
     elif budget and budget.code != ExitCode.VALID:
         screen.incident("next", "Raise the budget, remove it, or name fewer seeds.")
@@ -82,10 +88,10 @@ def _add_leading_run(screen: FirstScreen, name: str, outcome: RunOutcome) -> Non
 def _add_coverage(screen: FirstScreen, outcomes: Sequence[RunOutcome]) -> None:
     for name, text in effort_facts(outcomes).items():
         screen.fact(name, text)
-    faults = sum((Counter(each.faults) for each in outcomes), Counter[str]())
+    faults = sum((Counter(outcome.faults) for outcome in outcomes), Counter[str]())
     screen.fact("faults", fault_totals(faults))
-    left_out = Counter(name for each in outcomes for name in each.left_out or ())
+    left_out = Counter(name for outcome in outcomes for name in outcome.left_out or ())
     names = [f"{name} in {count(runs, 'run')}" for name, runs in left_out.most_common()]
     screen.fact("not tested", some_of(names, after=", for lack of time"))
-    if tables := [each.reach for each in outcomes if each.reach and each.code == ExitCode.VALID]:
+    if tables := [outcome.reach for outcome in outcomes if outcome.reach and outcome.code == ExitCode.VALID]:
         screen.fact("not seen", unseen_words(total_reach(tables)))

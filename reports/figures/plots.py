@@ -382,12 +382,12 @@ def share_time(
     axes: Sequence[Any], faults: Sequence[InjectedFault], end: int, first: int = 0, *, shade: Iterable[Any]
 ) -> None:
     """Give all axes the time range ``first`` to ``end`` (ns), label the last, and shade the faults in ``shade``."""
-    for each in axes:
-        each.set_xlim(first / SECOND, max(end, first + MILLISECOND) / SECOND)
-        each.tick_params(axis="x", bottom=each is axes[-1], labelbottom=each is axes[-1], length=3)
-    for each in shade:
+    for plot in axes:
+        plot.set_xlim(first / SECOND, max(end, first + MILLISECOND) / SECOND)
+        plot.tick_params(axis="x", bottom=plot is axes[-1], labelbottom=plot is axes[-1], length=3)
+    for plot in shade:
         for begin, finish in merge_spans((fault.start_ns, fault.end_ns) for fault in faults if fault.lasting):
-            each.axvspan(begin / SECOND, finish / SECOND, color=BAND, alpha=0.14, linewidth=0, zorder=0)
+            plot.axvspan(begin / SECOND, finish / SECOND, color=BAND, alpha=0.14, linewidth=0, zorder=0)
     axes[-1].set_xlabel("seconds since the start of the run", fontsize=9.5)
 
 

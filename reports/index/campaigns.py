@@ -18,10 +18,10 @@ from quorumquake.reports.index.rows import TEXT, VERDICTS, IndexRow, read_for_in
 
 def drill_row(drill: DrillResult) -> IndexRow:
     """Return the row of a drill, without its name and its link."""
-    has_anomaly = any(each.code == ExitCode.ANOMALY for each in drill.repeats)
+    has_anomaly = any(repeat.code == ExitCode.ANOMALY for repeat in drill.repeats)
     verdict = "broken limit" if drill.code == ExitCode.ANOMALY and not has_anomaly else verdict_of(drill.code)
     failures = ", ".join(row.failure for row in drill.rows if row.state != "skipped")
-    has_loss = any(each.table and each.table.lost and each.table.lost.count for each in drill.repeats)
+    has_loss = any(repeat.table and repeat.table.lost and repeat.table.lost.count for repeat in drill.repeats)
     return IndexRow(
         "drill",
         verdict=verdict if drill.has_ended or verdict != "unknown" else "unfinished",
@@ -42,9 +42,9 @@ def fuzz_row(result: FuzzResult) -> IndexRow:
         workload="lockstep" if result.against else "fuzz",
         about=printable(f"fuzz; seed {result.seed}{against}"),
         findings={
-            printable(upper_first(each.title), TEXT): printable(each.finding.summary, TEXT)
-            for each in result.listed()
-            if not each.is_accepted
+            printable(upper_first(listed.title), TEXT): printable(listed.finding.summary, TEXT)
+            for listed in result.listed()
+            if not listed.is_accepted
         },
     )
 
@@ -77,15 +77,15 @@ def _place_of(entry: GateEntry, file: Path) -> str:
 def _apply_entry(entry: GateEntry, row: IndexRow | None) -> IndexRow:
     """Let a run that is valid by itself take the verdict of its gate. Return the entry as a reason of the gate."""
     verdict = entry.verdict if entry.verdict in VERDICTS else "unknown"
-    sentences = dict.fromkeys(each.rstrip(".") for each in (entry.headline, entry.summary) if each)
-    sentence = " ".join(f"{upper_first(printable(each, TEXT))}." for each in sentences)
+    sentences = dict.fromkeys(text.rstrip(".") for text in (entry.headline, entry.summary) if text)
+    sentence = " ".join(f"{upper_first(printable(text, TEXT))}." for text in sentences)
     if row and row.verdict == "valid":
         row.verdict, row.sentence = verdict, f"{sentence} Without the gate: {row.sentence}"
     return IndexRow("run", entry.name, row.link if row else "", verdict, sentence)
 
 
 def _gate_row(gate: GateResult, file: Path, reasons: list[IndexRow]) -> IndexRow:
-    reasons.sort(key=lambda each: VERDICTS.index(each.verdict))
+    reasons.sort(key=lambda reason: VERDICTS.index(reason.verdict))
     is_of_limit = gate.code == ExitCode.ANOMALY and reasons and reasons[0].verdict == "broken limit"
     limits = f"limits: {', '.join(gate.limits)}" if gate.limits else ""
     return IndexRow(

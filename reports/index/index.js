@@ -26,7 +26,7 @@ function passes(row, { name, value }) {
 function applyFilter() {
   const passed = rows.filter((row) => fields.every((field) => passes(row, field)));
   const shown = new Set(passed.map((row) => row.dataset.run));
-  for (const each of all("[data-run]")) each.hidden = !shown.has(each.dataset.run);
+  for (const element of all("[data-run]")) element.hidden = !shown.has(element.dataset.run);
   for (const group of all("[data-group]")) group.hidden = !group.querySelector("[data-run]:not([hidden])");
   for (const output of all("output")) output.textContent = `${shown.size} of ${rows.length} shown`;
 }

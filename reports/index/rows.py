@@ -113,9 +113,9 @@ def run_row(folder: RunFolder) -> IndexRow:
         run.sentence += "" if loss in run.sentence else f" {loss}."
         run.findings["Permitted loss"] = f"{loss}."
     run.sentence += reported_words(results) + _warnings(results)
-    for each in results.only_reported():
-        sentence = upper_first(printable(each.explanation.removeprefix(f"{each.name}: "), TEXT))
-        run.findings[f"{upper_first(title_of(each))}, only reported"] = sentence
+    for finding in results.only_reported():
+        sentence = upper_first(printable(finding.explanation.removeprefix(f"{finding.name}: "), TEXT))
+        run.findings[f"{upper_first(title_of(finding))}, only reported"] = sentence
     run.anomalies = anomaly_counts(results.counts())
     run.gravity = _gravity(results)
     return run
@@ -124,8 +124,8 @@ def run_row(folder: RunFolder) -> IndexRow:
 def _gravity(results: Results) -> tuple[bool, ...]:
     """Put wrong or lost data before crashes and stalls, and then new bugs before known ones."""
     anomalies = results.anomalies()
-    harms_data = any(each.name not in CRASHES and not rests_on_time(each.name) for each in anomalies)
-    is_new = any(not each.recognised or each.recognised.relation != "matches" for each in anomalies)
+    harms_data = any(anomaly.name not in CRASHES and not rests_on_time(anomaly.name) for anomaly in anomalies)
+    is_new = any(not anomaly.recognised or anomaly.recognised.relation != "matches" for anomaly in anomalies)
     return harms_data or bool(results.permitted_loss()), is_new, bool(results.only_reported() or results.accepted())
 
 
@@ -142,8 +142,8 @@ def _about(spec: dict[str, Any], facts: dict[str, str]) -> str:
 def _planned_faults(spec: dict[str, Any]) -> list[str]:
     """Return the nemeses, the kinds of a scenario's faults, the failures of a drill, and an upgrade."""
     nemeses, written, failures = (_items(spec.get(name)) for name in ("nemesis", "faults", "drill"))
-    names = [*nemeses] or [each.get("kind") for each in written if isinstance(each, dict)]
-    names += ["a drill's usual failures" if each == "all" else each for each in failures]
+    names = [*nemeses] or [fault.get("kind") for fault in written if isinstance(fault, dict)]
+    names += ["a drill's usual failures" if failure == "all" else failure for failure in failures]
     names += ["upgrade"] if spec.get("upgrade_to") else []
     names += ["storm"] if spec.get("workload") == "storm" else []
     return list(dict.fromkeys(str(name) for name in names if name))
@@ -170,7 +170,8 @@ def _findings(results: Results) -> dict[str, str]:
 def _warnings(results: Results) -> str:
     """Return a sentence for each warning of a run, each after a space."""
     return "".join(
-        f" {upper_first(each.name)}: {printable(each.text, TEXT).rstrip('.')}." for each in warnings_of(results)
+        f" {upper_first(warning.name)}: {printable(warning.text, TEXT).rstrip('.')}."
+        for warning in warnings_of(results)
     )
 
 

@@ -28,8 +28,10 @@ class OwnReport(NamedTuple):
 
 def recognitions_in(results: Results) -> list[Recognition]:
     """Return the known bugs that the anomalies and the advisory findings of a run match or resemble."""
-    advised = (each for advisory in results.advisories() for each in advisory.found)
-    return [each.recognised for each in (*results.anomalies(), *results.accepted(), *advised) if each.recognised]
+    advised = (finding for advisory in results.advisories() for finding in advisory.found)
+    return [
+        anomaly.recognised for anomaly in (*results.anomalies(), *results.accepted(), *advised) if anomaly.recognised
+    ]
 
 
 def own_reports(bugs: Iterable[Recognition | None]) -> list[OwnReport]:

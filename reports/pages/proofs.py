@@ -58,14 +58,16 @@ class ShownAnomaly(msgspec.Struct):
 
 def show_incidents(history: History, results: Results, traces: Traces) -> list[tuple[Incident, list[OpView]]]:
     """Return each incident (a problem as clients saw it, such as lost writes) with its first few operations."""
-    return [(each, list(views(history, each.ops[:_LINKED], traces).values())) for each in results.incidents]
+    return [(incident, list(views(history, incident.ops[:_LINKED], traces).values())) for incident in results.incidents]
 
 
 def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
     """Return all anomalies for the report, with explanations and log lines; the leading one first."""
     found = leading_first(results)
-    shown = [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
-    names = [each.name for each in found]
+    shown = [
+        _show_anomaly(history, anomaly, logs, results, traces, number=number) for number, anomaly in enumerate(found)
+    ]
+    names = [anomaly.name for anomaly in found]
     for name in dict.fromkeys(names):
         shown[names.index(name)].anchor = anchor_of(name)
     return shown

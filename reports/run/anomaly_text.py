@@ -50,7 +50,7 @@ def add_anomalies(page: Page, results: Results, elsewhere: str, *, has_story: bo
     With ``has_story``, a story above has introduced that anomaly, and has named the faults that matter.
     """
     found = results.anomalies()
-    if all(each.rule for each in found):  # broken rules have their own entries
+    if all(anomaly.rule for anomaly in found):  # broken rules have their own entries
         return
     page.blank()
     first = leading_anomaly(results)
@@ -105,11 +105,11 @@ def _add_explanation(page: Page, anomaly: Anomaly) -> None:
 
 def add_broken_rules(page: Page, results: Results) -> None:
     """Add the first breach of each broken rule with its messages, unless the rule is accepted."""
-    accepted = {each.rule for each in results.accepted()}
-    for broken in (each for each in results.broken_rules() if each.label not in accepted):
+    accepted = {anomaly.rule for anomaly in results.accepted()}
+    for broken in (rule for rule in results.broken_rules() if rule.label not in accepted):
         first = broken.breaches[0]
         page.entry("rule", f"{rule_heading(broken)}. {rule_sentence(broken)}")
         page.add(printable(" ".join([first.explanation, *rule_remarks(broken)]), LONGEST_TEXT), indent=MARGIN)
         if first.messages:
-            page.table([(instant(each.time_ns).rjust(MARGIN - 3), each.text) for each in first.messages])
+            page.table([(instant(message.time_ns).rjust(MARGIN - 3), message.text) for message in first.messages])
         page.blank()

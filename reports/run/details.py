@@ -241,7 +241,7 @@ def _add_availability(page: Page, results: Results, seen: Overview, leaders: Seq
     recoveries = [(fault.recovery.last_ns or 0, fault) for fault in seen.faults if fault.recovery]
     slowest, fault = max(recoveries, key=lambda entry: entry[0], default=(0, None))
     if fault is not None and slowest > NOTABLE_NS:
-        never = max(each.recovery.failed for each in seen.faults if each.recovery)
+        never = max(other.recovery.failed for other in seen.faults if other.recovery)
         words = f"succeeded again within {duration(slowest)} after a fault (slowest: {printable(fault.kind, 20)})"
         but = f", but after one, {count(never, 'client')} never did"
         page.entry("recovery", f"clients {words}{but}" if never else f"every client {words}")
@@ -260,7 +260,9 @@ def _add_exits(page: Page, results: Results) -> None:
 
 def _add_client(page: Page, results: Results) -> None:
     """Add each kind of mistake of a driver's library that is not explained above, and a failed driver's last lines."""
-    found = [each for verdict in results.verdicts if verdict.checker == CLIENT_LIBRARY for each in verdict.anomalies]
+    found = [
+        anomaly for verdict in results.verdicts if verdict.checker == CLIENT_LIBRARY for anomaly in verdict.anomalies
+    ]
     for anomaly in found:
         if anomaly.lines or (anomaly.name != CLIENT_DAMAGE and anomaly != leading_anomaly(results)):
             page.entry(

@@ -291,13 +291,13 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_l
         notes.append(("The faults exceeded the system's assumptions.", text))
     if bug := BUGS.get(str(spec.get("bug"))):
         is_bank = results.workload == "bank"  # for which the names were fixed
-        names = [each.name for each in (*results.anomalies(), *results.accepted())]
+        names = [anomaly.name for anomaly in (*results.anomalies(), *results.accepted())]
         found = [name for name in names if name in bug.expects or not is_bank]
         missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"
         outcome = f"was found: {found[0]}" if found else missing
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
     if results.incidents or story_leads:  # otherwise the summary has it
-        of_client = [each.note for each in results.verdicts if each.checker in CLIENT_CHECKERS]
+        of_client = [verdict.note for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS]
         notes += [("Client library:", note) for note in of_client if note and note != NOT_READ_BACK]
     notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
     if earlier := earlier_outage_words(results):

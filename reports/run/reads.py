@@ -82,7 +82,7 @@ def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | No
         f"{sum(reads.latencies.values()):,}",
         *(_latency(reads, share) for share in QUANTILES.values()),
         *(duration(ns) if ns else "none" for ns in (median, reads.worst_staleness)),
-        *(f"{100 * each // answers} %" if answers else "-" for each in shares),
+        *(f"{100 * served // answers} %" if answers else "-" for served in shares),
     ]
 
 

@@ -128,7 +128,7 @@ def _add_reasons(screen: FirstScreen, results: Results) -> None:
     ]
     for reason in reasons or ["no checker reached a verdict"]:
         screen.notice("why", reason)
-    blames_client = any(each.checker in CLIENT_CHECKERS and each.counts for each in results.verdicts)
+    blames_client = any(verdict.checker in CLIENT_CHECKERS and verdict.counts for verdict in results.verdicts)
     for advice in advice_on(reasons, blames_client=blames_client, is_interrupted=results.interrupted):
         screen.incident("next", advice, 2)
 
@@ -144,7 +144,7 @@ def _add_findings(screen: FirstScreen, results: Results) -> None:
     anomalies = results.anomalies()
     label = "tolerated" if results.valid is True else "found"  # by the promised model, or by --client-anomalies
     totals = results.counts()
-    recognised = Counter((each.name, each.recognised) for each in anomalies if each.recognised)
+    recognised = Counter((anomaly.name, anomaly.recognised) for anomaly in anomalies if anomaly.recognised)
     matched = Counter[str]()
     for (name, match), number in recognised.items():
         screen.notice(label, f"{number:,} {name}; this {match.brief}", 2)

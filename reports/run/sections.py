@@ -54,8 +54,8 @@ def outage_rows(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:
     """Return the longest outages in the order of time: when, how long, and the faults at that time."""
     longest = sorted(outages, key=lambda outage: -outage.length)[:_OUTAGES]
     return [
-        (period(each.begin, each.end), duration(each.length), outage_faults(each))
-        for each in sorted(longest, key=lambda outage: outage.begin)
+        (period(outage.begin, outage.end), duration(outage.length), outage_faults(outage))
+        for outage in sorted(longest, key=lambda outage: outage.begin)
     ]
 
 
@@ -65,7 +65,7 @@ def kind_rows(kinds: Mapping[str, Mapping[str, Any]]) -> list[list[str]]:
     for name, found in kinds.items():
         counts = [found[outcome] for outcome in ("ok", "fail", "info")]
         latencies = found["latency_ns"].get("ok", {})
-        quantiles = [duration(latencies[each]) if latencies else "-" for each in ("p50", "p95", "p99", "max")]
+        quantiles = [duration(latencies[quantile]) if latencies else "-" for quantile in ("p50", "p95", "p99", "max")]
         rows.append([name, *(f"{count:,}" for count in (sum(counts), *counts)), *quantiles])
     return rows
 
@@ -157,7 +157,7 @@ def _fault(fault: InjectedFault, faults: Sequence[InjectedFault]) -> list[Step]:
     if fault.error is not None or not fault.has_duration:
         what = f"{name} failed" if fault.error is not None else name
         return [(fault.start_ns, "nemesis", what, _faults_at(faults, fault.start_ns, fault.end_ns))]
-    others = [each for each in faults if each is not fault]
+    others = [other for other in faults if other is not fault]
     return [
         (fault.start_ns, "nemesis", f"{name} begins", _faults_at(faults, fault.start_ns, fault.start_ns)),
         (fault.end_ns, "nemesis", f"{name} ends", _faults_at(others, fault.end_ns, fault.end_ns)),

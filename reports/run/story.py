@@ -78,9 +78,12 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
 
 def _add_disasters(story: Story, anomaly: Anomaly, history: History) -> None:
     """Name a disaster before all other faults of the anomalies that it leads to."""
-    first = [StoryFault(each.kind, fault_sentence(each)) for each in disasters_behind(anomaly, faults_of(history))]
-    story.touching = [*first, *(each for each in story.touching if each not in first)]
-    story.coinciding = [each for each in story.coinciding if each not in first]
+    first = [
+        StoryFault(disaster.kind, fault_sentence(disaster))
+        for disaster in disasters_behind(anomaly, faults_of(history))
+    ]
+    story.touching = [*first, *(fault for fault in story.touching if fault not in first)]
+    story.coinciding = [fault for fault in story.coinciding if fault not in first]
 
 
 def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Results, history: History) -> Place | None:
@@ -91,7 +94,7 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
             return None
         common = history.part(None)
         history = history.part(anomaly.epoch) if isinstance(anomaly.epoch, int) else common
-    if end := next((each for each in exits_in(results) if each.is_reported_by(anomaly)), None):
+    if end := next((server_exit for server_exit in exits_in(results) if server_exit.is_reported_by(anomaly)), None):
         add_crash(story, end, anomaly.about.regions, faults_of(common), NodeLogs.open(folder) if folder else None)
         return None
     if _fill_from_logs(story, anomaly, folder, history):
@@ -138,55 +141,57 @@ class _Evidence:
             story.missing.append("The trace has no request of these operations.")
         self._begin = min(txn.begin_ns for txn in focus.transactions)
         ends = [txn.end_ns or txn.begin_ns for txn in focus.transactions]
-        self._end = max([*ends, *(ended(each) for each in self._requests.all if each.type == "Prewrite")])
+        self._end = max([*ends, *(ended(request) for request in self._requests.all if request.type == "Prewrite")])
 
     def add_all(self, common: History) -> Place:
         """Fill the story, and return its key and regions. ``common`` is the history that has the faults."""
         story, requests = self._story, self._requests
         saved = self._own_records()
-        writes = [each for each in requests.all if each.type == "Prewrite"]
-        regions = {each.region for each in requests.on_key()} or {each.region.id for _, each in saved if each.region}
-        lines = region_lines(self._logs, regions | {each.region for each in writes}, self._end + SECOND)
+        writes = [request for request in requests.all if request.type == "Prewrite"]
+        regions = {request.region for request in requests.on_key()} or {
+            records.region.id for _, records in saved if records.region
+        }
+        lines = region_lines(self._logs, regions | {request.region for request in writes}, self._end + SECOND)
         spec = spec_content(self._folder)
         nodes = node_names(spec.get("description"), common)
         for address, node in nodes.items():
             story.sentence = story.sentence.replace(f" {address} ", f" {node} ")
         versions = [KeyVersions(capture, records, self._focus) for capture, records in saved]
-        story.versions = [each.table() for each in versions]
+        story.versions = [key_versions.table() for key_versions in versions]
         record = Record(
             requests,
             region_events(lines),
             Names(self._history, story.transactions, nodes),
             faults_of(common),
-            locked={store: ts for each in versions for store, ts in each.locked().items()},
-            lacking=[store for each in versions for store in each.lacking()],
+            locked={store: ts for key_versions in versions for store, ts in key_versions.locked().items()},
+            lacking=[store for key_versions in versions for store in key_versions.lacking()],
         )
         story.store = record.names.store(requests.read) if requests.read else ""
 
         clues = [*lock_clues(record), *read_clues(record), *conflict_clues(record)]
-        clues += [clue for each in versions for clue in each.clues()]
+        clues += [clue for key_versions in versions for clue in key_versions.clues()]
         story.observed = list(dict.fromkeys(clue.observed for clue in clues))
         story.inferred = [clue.inferred for clue in clues if clue.inferred][:1]  # the others follow from the first
-        cited = [each for clue in clues for each in clue.cites if isinstance(each, TracedRequest)]
-        regions |= {each.region for each in cited}
+        cited = [evidence for clue in clues for evidence in clue.cites if isinstance(evidence, TracedRequest)]
+        regions |= {request.region for request in cited}
         steps = [*request_steps(requests, cited, record.names), *self._event_steps(record, clues, regions)]
         story.steps = sorted(steps, key=lambda step: step.time)
         if len(requests.all) > MOST_REQUESTS:
             story.missing.append(f"Of {len(requests.all):,} requests, the table has the first and the central ones.")
 
-        stores = {record.names.store(each) for each in (*requests.on_key(), *cited)}
+        stores = {record.names.store(request) for request in (*requests.on_key(), *cited)}
         since = min([self._begin, *(step.time for step in steps)])  # a clue may cite an earlier change of leaders
         faults = in_force(record.faults, max(since, self._begin - _BEFORE_NS), self._end)
         touching, story.coinciding = split_faults(faults, regions, stores)
         story.touching = [*(request_faults(record, cited) if requests.all else story.touching), *touching]
 
-        words = [*map(str, self._timestamps), *(f"key={each.encoded}" for _, each in saved if each.encoded)]
+        words = [*map(str, self._timestamps), *(f"key={records.encoded}" for _, records in saved if records.encoded)]
         named = [line for line in lines_naming(self._logs, words, self._end + SECOND) if line.time >= self._begin]
         during = [line for line in lines if self._begin <= line.time <= self._end]
         story.logs = sorted(dict.fromkeys([*named[:_LINES], *during[-_LINES:]]), key=lambda line: line.time)
         if self._logs is None:
             story.missing.append("This run has no logs of its servers.")
-        return Place(regions or {each.region for each in requests.all}, requests.key)
+        return Place(regions or {request.region for request in requests.all}, requests.key)
 
     def _read_records(self) -> list[tuple[Capture, KeyRecords]]:
         try:
@@ -194,7 +199,7 @@ class _Evidence:
         except UsageError as error:
             self._story.missing.append(f"The MVCC records cannot be shown: {error}.")
             return []
-        reasons = dict.fromkeys(each.missing.rstrip(".") for each in captures if each.missing)
+        reasons = dict.fromkeys(capture.missing.rstrip(".") for capture in captures if capture.missing)
         self._story.missing += [f"MVCC records were not saved: {reason}." for reason in reasons]
         if not captures:
             self._story.missing.append("This run has no MVCC records.")
@@ -205,7 +210,7 @@ class _Evidence:
 
         def rank(saved: tuple[Capture, KeyRecords]) -> tuple[bool, bool]:
             capture, records = saved
-            return all(each.missing for each in records.replicas), capture.time < self._end
+            return all(replica.missing for replica in records.replicas), capture.time < self._end
 
         key = self._requests.key
         found: dict[bytes, tuple[Capture, KeyRecords]] = {}
@@ -221,11 +226,13 @@ class _Evidence:
         if not record.events:
             groups = {f"region {region}" for region in regions}
             return [
-                Step(each.time, each.node, "is leader, says PD (up to a second late)", each.what)
-                for each in read_leaders(self._folder)
-                if each.node and each.what in groups and self._begin <= each.time <= self._end + SECOND
+                Step(change.time, change.node, "is leader, says PD (up to a second late)", change.what)
+                for change in read_leaders(self._folder)
+                if change.node and change.what in groups and self._begin <= change.time <= self._end + SECOND
             ][-_ELECTIONS:]
-        during = [each for each in record.events if each.region in regions and self._begin <= each.time <= self._end]
-        central = [each for each in record.events if any(each in clue.cites for clue in clues)]
-        central += [each for each in during if each.change is Change.LEADS][-_ELECTIONS:]
-        return [each.step(is_central=each in central) for each in dict.fromkeys([*during[-_EVENTS:], *central])]
+        during = [
+            event for event in record.events if event.region in regions and self._begin <= event.time <= self._end
+        ]
+        central = [event for event in record.events if any(event in clue.cites for clue in clues)]
+        central += [event for event in during if event.change is Change.LEADS][-_ELECTIONS:]
+        return [event.step(is_central=event in central) for event in dict.fromkeys([*during[-_EVENTS:], *central])]

@@ -40,9 +40,9 @@ def warnings_of(results: Results) -> Iterator[RunWarning]:
 
 def _exits(results: Results) -> Iterator[RunWarning]:
     """Yield the servers that ended by themselves, unless a reason or an accepted bug names them."""
-    if any(each.checker == SERVERS and each.valid == "unknown" for each in results.verdicts):
+    if any(verdict.checker == SERVERS and verdict.valid == "unknown" for verdict in results.verdicts):
         return
     accepted = results.accepted()
-    others = [each for each in exits_in(results) if not any(map(each.is_reported_by, accepted))]
+    others = [server_exit for server_exit in exits_in(results) if not any(map(server_exit.is_reported_by, accepted))]
     for equal in equal_failures(others):
         yield RunWarning("server", describe_equal(equal))

@@ -38,7 +38,10 @@ def add_cause(story: Story, anomaly: Anomaly, place: Place, broken: Sequence[Bro
         return 2 if place.key and breach.key.lower() == place.key.hex() else int(breach.region in place.regions)
 
     found = [
-        (rule, each) for rule in broken for each in rule.breaches if each.time_ns <= until and closeness(rule, each)
+        (rule, breach)
+        for rule in broken
+        for breach in rule.breaches
+        if breach.time_ns <= until and closeness(rule, breach)
     ]
     if found:
         rule, breach = max(found, key=lambda pair: (not pair[0].cause, closeness(*pair), pair[1].time_ns))

@@ -29,15 +29,15 @@ class Clue(NamedTuple):
 def lock_clues(record: Record) -> Iterator[Clue]:
     """Yield what other transactions did to the locks of the story's writers, and what the stores accepted then."""
     requests = record.requests.all
-    owners = dict.fromkeys(each.locks_of for each in requests if each.type not in READ_TYPES)
+    owners = dict.fromkeys(request.locks_of for request in requests if request.type not in READ_TYPES)
     for start_ts in filter(record.names.knows, owners):  # not the attempts that an operation gave up
-        rollbacks = [each for each in requests if each.locks_of == start_ts and rolls_back(each)]
+        rollbacks = [request for request in requests if request.locks_of == start_ts and rolls_back(request)]
         # A ResolveLock only carries out a decision.
-        decisions = [each for each in rollbacks if each.type != "ResolveLock"]
-        if late := next((clue for each in rollbacks for clue in _prewrites_after(record, each)), None):
+        decisions = [rollback for rollback in rollbacks if rollback.type != "ResolveLock"]
+        if late := next((clue for rollback in rollbacks for clue in _prewrites_after(record, rollback)), None):
             yield late
         elif rollbacks:
-            first = min(decisions or rollbacks, key=lambda each: (_action(each) == "NoAction", ended(each)))
+            first = min(decisions or rollbacks, key=lambda rollback: (_action(rollback) == "NoAction", ended(rollback)))
             yield from _rolled_back_lock(record, first)
         yield from _pushed_commit(record, start_ts)
 
@@ -45,7 +45,7 @@ def lock_clues(record: Record) -> Iterator[Clue]:
 def _prewrites_after(record: Record, rollback: TracedRequest) -> Iterator[Clue]:
     """Yield a clue for each prewrite that a store accepted after this rollback of its key."""
     found_no_lock = _action(rollback) == "LockNotExistRollback" or rollback.type == "CheckSecondaryLocks"
-    was_locked = any(ended(each) < rollback.sent for each, _ in _sightings(record, rollback))
+    was_locked = any(ended(witness) < rollback.sent for witness, _ in _sightings(record, rollback))
     for prewrite in filter(succeeded, record.requests.of_type("Prewrite", rollback.locks_of)):
         # If the two overlap, the rollback may have removed the lock of this very prewrite, unless it found none.
         may_overlap = found_no_lock and not was_locked
@@ -66,7 +66,7 @@ def _rolled_back_lock(record: Record, rollback: TracedRequest) -> Iterator[Clue]
     if not sightings:
         yield Clue(observed, cites=(rollback,))
         return
-    witness, is_async = min(sightings, key=lambda each: each[1])  # it may have fallen back to two phases
+    witness, is_async = min(sightings, key=lambda sighting: sighting[1])  # it may have fallen back to two phases
     kind = "async-commit lock" if is_async else "lock"
     observed += f" {record.names.store(witness)} confirmed its {kind} on that key at {instant(ended(witness))}."
     if _action(rollback) == "TTLExpireRollback" and is_async and "force-sync-commit" not in rollback.modes:
@@ -119,9 +119,9 @@ def _rollback_words(record: Record, request: TracedRequest) -> str:
 def _pushed_commit(record: Record, start_ts: int) -> Iterator[Clue]:
     names, requests = record.names, record.requests
     commit = next(filter(succeeded, requests.of_type("Commit", start_ts)), None)
-    pushes = [each for each in requests.of_type("CheckTxnStatus", start_ts) if _action(each) == "MinCommitTSPushed"]
+    pushes = [check for check in requests.of_type("CheckTxnStatus", start_ts) if _action(check) == "MinCommitTSPushed"]
     reader_ts = requests.read.start_ts if requests.read else 0
-    for push in sorted(pushes, key=lambda each: each.start_ts != reader_ts):
+    for push in sorted(pushes, key=lambda push: push.start_ts != reader_ts):
         if commit is None or ended(commit) < push.sent or not (commit.more_keys or _keys_of(push) <= set(commit.keys)):
             continue  # only a commit of the pushed lock can break the rule
         if commit.commit_ts <= push.start_ts < _LATEST:
@@ -142,7 +142,7 @@ def conflict_clues(record: Record) -> Iterator[Clue]:
     if requests.read is None or requests.prewrite is None:
         return
     own = requests.of_type("Prewrite", requests.read.start_ts)
-    rival = next((each for each in own if succeeded(each) and requests.key in each.keys), None)
+    rival = next((prewrite for prewrite in own if succeeded(prewrite) and requests.key in prewrite.keys), None)
     if rival and rival.start_ts != requests.prewrite.start_ts:
         first, second = sorted((rival, requests.prewrite), key=ended)
         yield Clue(

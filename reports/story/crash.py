@@ -43,8 +43,8 @@ def add_crash(
     story.steps = [event.step(is_central=True) for event in region_events(lines)[-_EVENTS:]]
     recent = in_force(faults, end.time - _BEFORE_NS, end.time)
     story.touching, story.coinciding = split_faults(recent[::-1], regions, [end.node])
-    on_node = [each for each in recent if end.node in each.targets and each.verified]
-    losses = [each for each in on_node if kind_row(each.kind).disk == "loses-power"]
+    on_node = [fault for fault in recent if end.node in fault.targets and fault.verified]
+    losses = [fault for fault in on_node if kind_row(fault.kind).disk == "loses-power"]
     if losses and end.failed_starts:
         when = instant(losses[-1].start_ns)
         story.observed = [f"{end.node} had lost power at {when}, which discards all writes that it had not synced."]
@@ -60,7 +60,7 @@ def _whole_line(end: ServerExit, logs: NodeLogs | None) -> list[str]:
     if logs is None or not end.lines or CUT not in end.lines[0]:
         return []
     found = logs.search([end.lines[0].partition(CUT)[0]], end.time + _BEFORE_NS, _LONGEST_LINE)
-    return [line.text for each in found if each.node == end.node for line in each.lines[-1:]]
+    return [line.text for node_lines in found if node_lines.node == end.node for line in node_lines.lines[-1:]]
 
 
 def _backtrace(end: ServerExit, logs: NodeLogs | None) -> list[str]:

@@ -55,7 +55,7 @@ def lines_naming(
 ) -> list[StoryLine]:
     """Return the last lines of all servers up to a time that have one of the words, in the order of time."""
     nodes = logs.search(words, until, length) if logs and words else []
-    lines = [StoryLine(line.time, each.node, line.text) for each in nodes for line in each.lines]
+    lines = [StoryLine(line.time, node_lines.node, line.text) for node_lines in nodes for line in node_lines.lines]
     return sorted(lines, key=lambda line: line.time)
 
 

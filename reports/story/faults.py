@@ -20,11 +20,13 @@ _REGION_FIELDS: Final = ("region", "new_region", "into")  # of a fault's measure
 def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[StoryFault]:
     """Return the faults of the requests that the clues cite, of those on the key, and of prewrites and commits."""
     requests = record.requests
-    writes = [each for each in requests.all if each.type in ("Prewrite", "Commit")]
+    writes = [request for request in requests.all if request.type in ("Prewrite", "Commit")]
     by_weight = (*cited, requests.read, requests.prewrite, *writes, *requests.on_key())
-    hit = [each for each in by_weight if each and each.faults]
-    hit.sort(key=lambda each: all(name == "brief-lock" for name, _ in each.faults))  # it matters only with another
-    sentences = dict.fromkeys(f"{record.title(each)}: {injected_words(each)}." for each in hit)
+    hit = [request for request in by_weight if request and request.faults]
+    hit.sort(
+        key=lambda request: all(name == "brief-lock" for name, _ in request.faults)
+    )  # it matters only with another
+    sentences = dict.fromkeys(f"{record.title(request)}: {injected_words(request)}." for request in hit)
     return [StoryFault(REQUEST_ROUND, sentence) for sentence in sentences]
 
 

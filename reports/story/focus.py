@@ -101,7 +101,11 @@ def _missed_writes(txns: Sequence[TracedTxn], versions: TracedVersions) -> Itera
     for reader in readers:
         for key, version in reader.reads.items():
             if key not in reader.absent:
-                yield from ((reader, each, key) for each in versions.successors(key, version) if reader.must_see(each))
+                yield from (
+                    (reader, successor, key)
+                    for successor in versions.successors(key, version)
+                    if reader.must_see(successor)
+                )
         yield from _torn_transfers(reader)
 
 
@@ -111,7 +115,7 @@ def _torn_transfers(reader: TracedTxn) -> Iterator[tuple[TracedTxn, TracedTxn, K
     for writer in dict.fromkeys(txn for line in lines.values() for txn in line):
         for key in writer.money:
             line = lines.get(key, [])
-            if writer not in line and any(each.outcome == OK and each.end < writer.begin for each in line):
+            if writer not in line and any(ancestor.outcome == OK and ancestor.end < writer.begin for ancestor in line):
                 yield reader, writer, key
 
 
@@ -147,11 +151,11 @@ def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:
     """Return the focus on a cold key. Its operations are steps of the nemesis: the last write, and the read."""
     cast: list[StoryTxn] = []
     steps = steps_of(history)
-    ids = {each.value["id"] for each in steps if history.number(each.index) in anomaly.ops}
-    ops = [each for each in steps if each.value["id"] in ids and "ts" in each.value]
+    ids = {entry.value["id"] for entry in steps if history.number(entry.index) in anomaly.ops}
+    ops = [entry for entry in steps if entry.value["id"] in ids and "ts" in entry.value]
     for op in reversed(ops):
         step = op.value
-        began = next(each for each in steps if each.value["id"] == step["id"])
+        began = next(entry for entry in steps if entry.value["id"] == step["id"])
         start_ts = None if cast else step["ts"]
         role = "wrote the version that was due" if cast else "got a wrong version"
         label, title = f"step {step['id']}", f"{step['do']} of cold keys"

@@ -25,14 +25,14 @@ def rightly_missed(record: Record, read: TracedRequest) -> list[Clue]:
 
 def was_rolled_back(record: Record, read: TracedRequest) -> bool:
     """Whether a rollback may have removed the write before the read was answered. ``lock_clues`` describes it."""
-    own = (each for each in record.requests.all if each.locks_of == record.requests.writer_start_ts)
-    return any(rolls_back(each) and each.sent < ended(read) for each in own)
+    own = (request for request in record.requests.all if request.locks_of == record.requests.writer_start_ts)
+    return any(rolls_back(request) and request.sent < ended(read) for request in own)
 
 
 def write_before(record: Record, read: TracedRequest, prewrite: TracedRequest) -> TracedRequest | None:
     """Return a request whose answer showed the write before the read was sent: best the commit, then the prewrite."""
     shown = (record.requests.commit, prewrite, *record.sightings(prewrite.start_ts, record.requests.key))
-    return next((each for each in shown if each and ended(each) <= read.sent), None)
+    return next((request for request in shown if request and ended(request) <= read.sent), None)
 
 
 def read_after_write(record: Record, read: TracedRequest, prewrite: TracedRequest, write: TracedRequest) -> Clue:
@@ -70,7 +70,7 @@ def _fate_of_own_write(
     if loss := record.power_loss(store, ended(own), ended(read)):
         fact = f"A power loss of {store} began at {instant(loss.start_ns)}."
         return fact, f"{store} seems to have lost the {what} when it lost power, or not to have applied it again yet."
-    if store in record.lacking or any(each.store == read.store for each in commits_without_lock(record, prewrite)):
+    if store in record.lacking or any(commit.store == read.store for commit in commits_without_lock(record, prewrite)):
         return "", f"{store} had the {what}, and seems to have lost it."
     return "", f"{passed} It may also have lost the {what}."
 
@@ -78,4 +78,6 @@ def _fate_of_own_write(
 def commits_without_lock(record: Record, prewrite: TracedRequest) -> list[TracedRequest]:
     """Return the commits of the writer for which a store found no lock."""
     commits = record.requests.of_type("Commit", prewrite.start_ts)
-    return [each for each in commits if each.answer and "LockNotFound" in each.answer.error + each.answer.detail]
+    return [
+        commit for commit in commits if commit.answer and "LockNotFound" in commit.answer.error + commit.answer.detail
+    ]

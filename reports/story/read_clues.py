@@ -27,13 +27,13 @@ def read_clues(record: Record) -> Iterator[Clue]:
     # If the store had the write, no lag explains the read: neither a safe timestamp nor an old lease.
     may_lag = prewrite is None or record.held_before(read, prewrite) is None
     of_store = [_kind_of_read(record, read), *_former_leader(record, read)]
-    clues = [each if may_lag else each._replace(inferred="") for each in of_store]
+    clues = [clue if may_lag else clue._replace(inferred="") for clue in of_store]
     if prewrite and (write := write_before(record, read, prewrite)):
         clues += [*snapshot_clues(record, prewrite, read), read_after_write(record, read, prewrite, write)]
     elif prewrite:
         clues += [*_new_leader(record, read, prewrite), _read_before_lock(record, read, prewrite)]
     if (excuses := rightly_missed(record, read)) or was_rolled_back(record, read):
-        clues = [each._replace(inferred="") for each in (clues[0], *excuses, *clues[1:])]
+        clues = [clue._replace(inferred="") for clue in (clues[0], *excuses, *clues[1:])]
     yield from clues
     if prewrite and (commit := next(iter(commits_without_lock(record, prewrite)), None)):
         when = instant(ended(commit))
@@ -96,9 +96,11 @@ def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
 
 def _wrote_since(record: Record, read: TracedRequest, time: int) -> bool:
     """Whether the store of a read accepted a write to its region between a time and the read, as only a leader can."""
-    writes = (each for each in record.requests.all if each.type in ("Prewrite", "Commit") and succeeded(each))
-    own = (each for each in writes if (each.store, each.region) == (read.store, read.region))
-    return any(time < each.sent and ended(each) <= read.sent for each in own)
+    writes = (
+        request for request in record.requests.all if request.type in ("Prewrite", "Commit") and succeeded(request)
+    )
+    own = (write for write in writes if (write.store, write.region) == (read.store, read.region))
+    return any(time < write.sent and ended(write) <= read.sent for write in own)
 
 
 def _chosen_ts(prewrite: TracedRequest) -> int:

@@ -33,8 +33,8 @@ class Record:
 
     def last(self, change: Change, until: int, *, node: str = "", region: int = 0) -> RegionEvent | None:
         """Return the last such event up to a time; with ``node`` or ``region``, only one of theirs."""
-        found = [each for each in self.events if each.change is change and each.time <= until]
-        return next((each for each in found[::-1] if node in ("", each.node) and region in (0, each.region)), None)
+        found = [event for event in self.events if event.change is change and event.time <= until]
+        return next((event for event in found[::-1] if node in ("", event.node) and region in (0, event.region)), None)
 
     def title(self, request: TracedRequest) -> str:
         """Return ``T7's Prewrite of account 3``."""
@@ -46,44 +46,48 @@ class Record:
 
         With ``store``, an address, only the answers of that store count.
         """
-        found = [each for each in self.requests.all if store in ("", each.store) and _shows(each, start_ts, key)]
+        found = [
+            request for request in self.requests.all if store in ("", request.store) and _shows(request, start_ts, key)
+        ]
         return sorted(found, key=ended)
 
     def snapshot_before(self, blind: TracedRequest, prewrite: TracedRequest) -> RegionEvent | None:
         """Return the last Raft snapshot that the store of ``blind`` had restored in a region of these two requests."""
         store = self.names.store(blind)
-        found = (self.last(Change.SNAPSHOT, ended(blind), node=store, region=each.region) for each in (blind, prewrite))
-        return max(filter(None, found), key=lambda each: each.time, default=None)
+        found = (
+            self.last(Change.SNAPSHOT, ended(blind), node=store, region=request.region) for request in (blind, prewrite)
+        )
+        return max(filter(None, found), key=lambda snapshot: snapshot.time, default=None)
 
     def held_before(self, read: TracedRequest, prewrite: TracedRequest) -> TracedRequest | None:
         """Return the last proof that the store of a read had the write before it; None if a snapshot came between."""
         own = self.sightings(prewrite.start_ts, self.requests.key, read.store)
-        last = next((each for each in own[::-1] if ended(each) <= read.sent), None)
+        last = next((sighting for sighting in own[::-1] if ended(sighting) <= read.sent), None)
         snapshot = self.snapshot_before(read, prewrite)
         return last if last and (snapshot is None or snapshot.time < ended(last)) else None
 
     def held_after(self, time: int, blind: TracedRequest, start_ts: int, key: bytes | None) -> bool:
         """Whether the store of ``blind`` showed the write after a time, without a new prewrite since that request."""
-        again = [each for each in self.requests.of_type("Prewrite", start_ts) if key in each.keys]
-        renewed = min((each.sent for each in again if each.sent > blind.sent), default=None)
-        shown = [ended(each) for each in self.sightings(start_ts, key, blind.store) if ended(each) > time]
+        again = [prewrite for prewrite in self.requests.of_type("Prewrite", start_ts) if key in prewrite.keys]
+        renewed = min((prewrite.sent for prewrite in again if prewrite.sent > blind.sent), default=None)
+        shown = [ended(sighting) for sighting in self.sightings(start_ts, key, blind.store) if ended(sighting) > time]
         if renewed is not None:
-            return any(each < renewed for each in shown)
+            return any(shown_at < renewed for shown_at in shown)
         return bool(shown) or (key == self.requests.key and self.locked.get(self.names.store(blind)) == start_ts)
 
     def power_loss(self, store: str, since: int, until: int) -> InjectedFault | None:
         """Return a verified power loss of a store that was in force at some time between these two."""
-        losses = (each for each in self.faults if kind_row(each.kind).disk == "loses-power" and each.verified)
-        during = (each for each in losses if each.start_ns <= until and since <= each.end_ns)
-        return next((each for each in during if store in each.targets), None)
+        losses = (fault for fault in self.faults if kind_row(fault.kind).disk == "loses-power" and fault.verified)
+        during = (loss for loss in losses if loss.start_ns <= until and since <= loss.end_ns)
+        return next((loss for loss in during if store in loss.targets), None)
 
 
 def _shows(request: TracedRequest, start_ts: int, key: bytes | None) -> bool:
     """Whether a store's answer proves that it had the lock or the version that a transaction wrote to a key."""
     if request.answer is None or key is None:
         return False
-    locks = [each for each in request.answer.locks if each.kind != "PessimisticLock"]
-    if any(each.start_ts == start_ts and each.key == key for each in locks):
+    locks = [lock for lock in request.answer.locks if lock.kind != "PessimisticLock"]
+    if any(lock.start_ts == start_ts and lock.key == key for lock in locks):
         return True
     if request.locks_of != start_ts or not succeeded(request) or key not in (request.keys or (request.primary,)):
         return False

@@ -53,18 +53,18 @@ class StoryRequests:
     ) -> None:
         own = {txn: _sent_by(txn, trace, history) if trace else [] for txn in focus.transactions}
         found = [request for requests in own.values() for request in requests]
-        lockers = {*owners, *(each.start_ts for each in found if each.type in ("Prewrite", "PessimisticLock"))}
-        found += [each for each in trace.of_transactions(lockers) if each.type not in READ_TYPES]
-        unique = {(each.sent, each.start_ts, each.owner_ts): each for each in found}
+        lockers = {*owners, *(request.start_ts for request in found if request.type in ("Prewrite", "PessimisticLock"))}
+        found += [request for request in trace.of_transactions(lockers) if request.type not in READ_TYPES]
+        unique = {(request.sent, request.start_ts, request.owner_ts): request for request in found}
         self.all = [unique[identity] for identity in sorted(unique)]
-        keys = dict.fromkeys([*(key for each in self.all for key in each.keys), *known_keys])
+        keys = dict.fromkeys([*(key for request in self.all for key in request.keys), *known_keys])
         self.key = next((key for key in keys if stored_key_name(key) == focus.key), None)
-        reads = [each for each in own[focus.reader] if each.job != _PROBE] if focus.reader else []
+        reads = [request for request in own[focus.reader] if request.job != _PROBE] if focus.reader else []
         # Each request of a scan begins where the one before ended, so the last one that covers the key has read it.
-        self.read = next((each for each in reversed(reads) if self._has_read_key(each)), None)
-        writes = [each for each in own[focus.writer] if self.key in each.keys] if focus.writer else []
-        writes = [each for each in writes if each.start_ts == writes[-1].start_ts]  # its last attempt
-        self.prewrite = next((each for each in writes if each.type == "Prewrite" and succeeded(each)), None)
+        self.read = next((read for read in reversed(reads) if self._has_read_key(read)), None)
+        writes = [request for request in own[focus.writer] if self.key in request.keys] if focus.writer else []
+        writes = [write for write in writes if write.start_ts == writes[-1].start_ts]  # its last attempt
+        self.prewrite = next((write for write in writes if write.type == "Prewrite" and succeeded(write)), None)
         self.commit = next(filter(self._commits_write, self.all), None)
         writer = focus.writer
         self.writer_start_ts = self.prewrite.start_ts if self.prewrite else (writer and writer.start_ts) or 0
@@ -72,11 +72,11 @@ class StoryRequests:
 
     def on_key(self) -> list[TracedRequest]:
         """Return the requests that name the key, and the read; all requests if the story has no key."""
-        return [each for each in self.all if self.key is None or self.key in each.keys or each == self.read]
+        return [request for request in self.all if self.key is None or self.key in request.keys or request == self.read]
 
     def of_type(self, type_: str, start_ts: int) -> list[TracedRequest]:
         """Return the requests of one type about the locks of one transaction, whoever sent them."""
-        return [each for each in self.all if each.type == type_ and each.locks_of == start_ts]
+        return [request for request in self.all if request.type == type_ and request.locks_of == start_ts]
 
     def _has_read_key(self, request: TracedRequest) -> bool:
         if self.key is None or request.type not in _READS or not request.answer or not request.touches(self.key):
@@ -96,7 +96,7 @@ def with_traced_timestamps(focus: Focus, trace: RequestTrace, history: History) 
     old = focus.writer
     if old is None or old.start_ts:
         return focus
-    timestamps = [each.start_ts for each in _sent_by(old, trace, history) if each.type == "Prewrite"]
+    timestamps = [request.start_ts for request in _sent_by(old, trace, history) if request.type == "Prewrite"]
     new = msgspec.structs.replace(old, start_ts=max(timestamps, default=None))
     return dataclasses.replace(
         focus, writer=new, transactions=[new if txn == old else txn for txn in focus.transactions]

@@ -26,10 +26,10 @@ _FAULTS: Final = {
 
 def request_steps(requests: StoryRequests, cited: Sequence[TracedRequest], names: Names) -> list[Step]:
     """Return a step for each request. Central are those that the clues cite, and the read and the writes of the key."""
-    central = [each for each in (*cited, requests.read, requests.prewrite, requests.commit) if each]
+    central = [request for request in (*cited, requests.read, requests.prewrite, requests.commit) if request]
     for request in requests.on_key():
         may_have_locked = request.type == "Prewrite" and (succeeded(request) or not request.answer)
-        is_repeat = any((each.type, each.start_ts) == (request.type, request.start_ts) for each in central)
+        is_repeat = any((other.type, other.start_ts) == (request.type, request.start_ts) for other in central)
         if len(central) < _CENTRAL and (requests.read is None or (may_have_locked and not is_repeat)):
             central.append(request)
     return [
@@ -54,8 +54,10 @@ def injected_words(request: TracedRequest) -> str:
 
 def request_title(request: TracedRequest, key: bytes | None) -> str:
     """Return the type and the first keys, beginning with ``key``: ``Prewrite of account 7``."""
-    keys = sorted(request.keys, key=lambda each: each != key)[: _KEYS if len(request.keys) == _KEYS else 1]
-    named = " and ".join(stored_key_name(each) + (" (primary)" if each == request.primary else "") for each in keys)
+    keys = sorted(request.keys, key=lambda candidate: candidate != key)[: _KEYS if len(request.keys) == _KEYS else 1]
+    named = " and ".join(
+        stored_key_name(named_key) + (" (primary)" if named_key == request.primary else "") for named_key in keys
+    )
     more = len(request.keys) + request.more_keys - len(keys)
     return request.type + (f" of {named}" if named else "") + (f" and {more} more" if named and more else "")
 

@@ -34,8 +34,10 @@ def beside_story(results: Results, story: Story | None) -> Results:
     results = with_leading_first(results)
     if story is None or not leads(story, results):
         return results
-    incidents = [_without_suspects(each) for each in results.incidents]
-    return replace(results, incidents=[*(_yielding_to(story.store, each) for each in incidents[:1]), *incidents[1:]])
+    incidents = [_without_suspects(incident) for incident in results.incidents]
+    return replace(
+        results, incidents=[*(_yielding_to(story.store, incident) for incident in incidents[:1]), *incidents[1:]]
+    )
 
 
 def _without_suspects(incident: Incident) -> Incident:

@@ -27,7 +27,9 @@ class KeyVersions:
         self._records = records
         self._focus = focus
         self._name = stored_key_name(records.key)
-        self._replicas = sorted((each for each in records.replicas if not each.missing), key=lambda each: each.node)
+        self._replicas = sorted(
+            (replica for replica in records.replicas if not replica.missing), key=lambda replica: replica.node
+        )
         self._due_ts = self._find_due_ts() if self._replicas and self._name == focus.key else 0
 
     def table(self) -> VersionTable:
@@ -54,16 +56,16 @@ class KeyVersions:
             return
         held, lacking = self._holders()
         places = [f"on {listed(held)}"] if held else []
-        places += [f"not on {listed([each.node for each in lacking], 'or')}"] if lacking else []
+        places += [f"not on {listed([replica.node for replica in lacking], 'or')}"] if lacking else []
         if not places:
             return
         observed = f"At {instant(self._capture.time)}, the version of {due.label} was {', but '.join(places)}."
         inferred = ""
         if lacking and ts <= (self._capture.safe_point or 0):
             observed += " It is below the safe point, so garbage collection may have removed it."
-            if older := [each.node for each in lacking if _only_older_put(each, ts)]:
+            if older := [replica.node for replica in lacking if _only_older_put(replica, ts)]:
                 observed += f" But an older put is the newest version on {listed(older)}."
-                kinds = {write.type for each in self._replicas for write in each.writes if write.commit_ts == ts}
+                kinds = {write.type for replica in self._replicas for write in replica.writes if write.commit_ts == ts}
                 what = "a put" if "Put" in kinds else "a delete mark"
                 inferred = (
                     f"Garbage collection may drop {what} only together with all older versions. It seems to "
@@ -74,30 +76,40 @@ class KeyVersions:
     def locked(self) -> dict[str, int]:
         """Return the start_ts of the lock that each store held, if these are the records of the story's key."""
         replicas = self._replicas if self._name == self._focus.key else []
-        return {each.node: each.lock.start_ts for each in replicas if each.lock and each.lock.type != "PessimisticLock"}
+        return {
+            replica.node: replica.lock.start_ts
+            for replica in replicas
+            if replica.lock and replica.lock.type != "PessimisticLock"
+        }
 
     def lacking(self) -> list[str]:
         """Return the stores that lack the version that was due, although garbage collection cannot have removed it."""
         safe_point = self._capture.safe_point
         is_kept = safe_point is not None and self._due_ts > safe_point
-        return [each.node for each in self._holders()[1] if is_kept and not each.lock]
+        return [replica.node for replica in self._holders()[1] if is_kept and not replica.lock]
 
     def _holders(self) -> tuple[list[str], list[ReplicaRecords]]:
         """Return the stores that hold the version that was due, and the replicas that certainly do not."""
         ts = self._due_ts
-        held = [each.node for each in self._replicas if any(_is_version_at(write, ts) for write in each.writes)]
-        return held, [each for each in self._replicas if each.node not in held and _covers(each, ts)]
+        held = [
+            replica.node for replica in self._replicas if any(_is_version_at(write, ts) for write in replica.writes)
+        ]
+        return held, [replica for replica in self._replicas if replica.node not in held and _covers(replica, ts)]
 
     def _find_due_ts(self) -> int:
         """Return the commit_ts of the missed write, or a timestamp just before it; 0 if neither is known."""
         writer, after = self._focus.writer, self._focus.written_after
         if writer is None:
             return 0
-        versions = [write for each in self._replicas for write in each.writes if write.type in ("Put", "Del")]
+        versions = [write for replica in self._replicas for write in replica.writes if write.type in ("Put", "Del")]
         if after and self._focus.reader:  # it was the last write before the read
             read_ts = self._focus.reader.start_ts or 0
-            return min((each.commit_ts for each in versions if after < each.start_ts < read_ts), default=after + 1)
-        return writer.commit_ts or next((each.commit_ts for each in versions if each.start_ts == writer.start_ts), 0)
+            return min(
+                (version.commit_ts for version in versions if after < version.start_ts < read_ts), default=after + 1
+            )
+        return writer.commit_ts or next(
+            (version.commit_ts for version in versions if version.start_ts == writer.start_ts), 0
+        )
 
     def _owner(self, start_ts: int, commit_ts: int = -1) -> StoryTxn | None:
         focus = self._focus
@@ -111,9 +123,9 @@ class KeyVersions:
         safe_point = self._capture.safe_point
         differs = []
         if safe_point is not None and write.commit_ts > safe_point:
-            differs = [each.node for each in self._level_with(holders) if _covers(each, write.commit_ts)]
+            differs = [replica.node for replica in self._level_with(holders) if _covers(replica, write.commit_ts)]
         label, mark = (txn.label, self._mark(write, txn)) if txn else ("", "")
-        kind, nodes = _KINDS.get(write.type, write.type), [each.node for each in holders]
+        kind, nodes = _KINDS.get(write.type, write.type), [replica.node for replica in holders]
         return VersionRow(kind, write.start_ts, write.commit_ts, label, nodes, mark, differs)
 
     def _mark(self, write: WriteRecord, txn: StoryTxn) -> str:
@@ -128,16 +140,19 @@ class KeyVersions:
         return marks.get(txn, "built on the version that was read")
 
     def _locks(self) -> Iterator[VersionRow]:
-        for lock in dict.fromkeys(each.lock for each in self._replicas if each.lock):
-            holders = [each for each in self._replicas if each.lock == lock]
+        for lock in dict.fromkeys(replica.lock for replica in self._replicas if replica.lock):
+            holders = [replica for replica in self._replicas if replica.lock == lock]
             txn = self._owner(lock.start_ts)
-            nodes, differs = [each.node for each in holders], [each.node for each in self._level_with(holders)]
+            nodes, differs = (
+                [replica.node for replica in holders],
+                [replica.node for replica in self._level_with(holders)],
+            )
             yield VersionRow(f"lock ({lock.type})", lock.start_ts, None, txn.label if txn else "", nodes, "", differs)
 
     def _level_with(self, holders: list[ReplicaRecords]) -> list[ReplicaRecords]:
         """Return the other replicas that had applied exactly as much as one of ``holders``."""
-        positions = {_position(each) for each in holders} - {None}
-        return [each for each in self._replicas if each not in holders and _position(each) in positions]
+        positions = {_position(replica) for replica in holders} - {None}
+        return [replica for replica in self._replicas if replica not in holders and _position(replica) in positions]
 
     def _notes(self, left_out: int) -> Iterator[str]:
         capture, region = self._capture, self._records.region
@@ -149,13 +164,13 @@ class KeyVersions:
             yield f"No replica was read: {self._records.missing.rstrip('.')}."
         if region:
             yield f"Region {region.id}, version {region.version}, conf_ver {region.conf_ver}."
-        for each in sorted(self._records.replicas, key=lambda each: each.node):
-            role = " (leader)" if region and region.leader_store == each.store else ""
-            numbers = {"applied index": each.applied_index, "safe_ts": each.safe_ts}
+        for replica in sorted(self._records.replicas, key=lambda replica: replica.node):
+            role = " (leader)" if region and region.leader_store == replica.store else ""
+            numbers = {"applied index": replica.applied_index, "safe_ts": replica.safe_ts}
             facts = [f"{name} {number}" for name, number in numbers.items() if number is not None]
-            facts += [why.rstrip(".") for why in (each.missing, each.cut, each.position_missing) if why]
+            facts += [why.rstrip(".") for why in (replica.missing, replica.cut, replica.position_missing) if why]
             if facts:
-                yield f"{each.node}{role}: {', '.join(facts)}."
+                yield f"{replica.node}{role}: {', '.join(facts)}."
 
 
 def _position(replica: ReplicaRecords) -> tuple[int, int] | None:

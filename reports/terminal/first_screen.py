@@ -71,7 +71,7 @@ class FirstScreen:
             self._add("incident", name, text, lines, lines + may_grow)
 
     def _incident_lines_left(self) -> int:
-        return _INCIDENT_LINES - sum(each.lines for each in self._of("incident"))
+        return _INCIDENT_LINES - sum(entry.lines for entry in self._of("incident"))
 
     def fact(self, name: str, text: str, most: int = 2) -> None:
         """Add what was tested, or was not."""
@@ -90,13 +90,13 @@ class FirstScreen:
             self._entries.append(_Entry(part, name, text, lines, min(most, len(fit(text, _ROOM, most)))))
 
     def _of(self, *parts: _Part) -> list[_Entry]:
-        return [each for each in self._entries if each.part in parts]
+        return [entry for entry in self._entries if entry.part in parts]
 
     def _share_spare_lines(self) -> None:
         for entry in self._of("incident"):
             entry.lines = min(entry.most, entry.lines + self._incident_lines_left())
         spare = _LINES - len(self._headline) - len(self._of("fact", "verbatim")) - 2  # a blank line, and the last one
-        spare -= sum(not each.name for each in self._of("notice"))  # these continue the sentence on a finding
+        spare -= sum(not entry.name for entry in self._of("notice"))  # these continue the sentence on a finding
         for entry in (*self._of("notice"), *self._of("fact"), *self._of("optional")):
             more = max(min(entry.most - entry.lines, spare), 0)
             entry.lines += more
@@ -119,7 +119,7 @@ class FirstScreen:
 def _print(page: Page, entries: Sequence[_Entry]) -> None:
     """Add the entries to a page. A name that repeats among the facts is printed once."""
     before = ""
-    for entry in (each for each in entries if each.lines):
+    for entry in (entry for entry in entries if entry.lines):
         for number, line in enumerate(entry.shown()):
             is_continued = number > 0 or (entry.part == "fact" and entry.name == before)
             page.verbatim("" if is_continued else entry.name, line)

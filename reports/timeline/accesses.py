@@ -240,9 +240,9 @@ def stores_of(invocation: Op, last: Op) -> frozenset[str]:
     """Return the nodes that got the operation or answered its reads, as far as the history records them."""
     nodes = {invocation.node, last.node}
     for notes in transactions_in(last):
-        for each in _items(notes.get("read_sources")):
-            if type(each) is list and len(each) == 2 and type(each[0]) is str:
-                nodes.add(each[0])
+        for source in _items(notes.get("read_sources")):
+            if type(source) is list and len(source) == 2 and type(source[0]) is str:
+                nodes.add(source[0])
     return frozenset(filter(None, nodes))
 
 

@@ -141,7 +141,8 @@ class VersionHistory:
         written = {write.version for write in writes}
         unwritten = [KeyWrite(NO_WRITER, version, OK, None) for version in self.readers if version not in written]
         every = sorted(
-            [*writes, *unwritten], key=lambda each: each.op if each.op != NO_WRITER else self.readers[each.version][0]
+            [*writes, *unwritten],
+            key=lambda write: write.op if write.op != NO_WRITER else self.readers[write.version][0],
         )
         order = self.order
         ranks = dict(self.ranks)
@@ -150,18 +151,18 @@ class VersionHistory:
             order = order if len(places) == len(self._longest) else VersionOrdering.DISAGREE
             ranks |= places
         else:
-            took_effect = (each for each in writes if each.outcome == OK or each.version in self.readers)
-            ranks |= {each.version: each.rank for each in took_effect if each.rank is not None}
-            if order is VersionOrdering.COMMITS and not any(each.rank is not None for each in writes):
+            took_effect = (write for write in writes if write.outcome == OK or write.version in self.readers)
+            ranks |= {write.version: write.rank for write in took_effect if write.rank is not None}
+            if order is VersionOrdering.COMMITS and not any(write.rank is not None for write in writes):
                 order = VersionOrdering.UNPROVED
         if order in (VersionOrdering.DISAGREE, VersionOrdering.UNPROVED):
-            every.sort(key=lambda each: each.version not in self.ranks)
-            return order, [self._row(each, RowCertainty.ORDERED) for each in every]
-        ranked = [(ranks.get(each.version), each) for each in every]
-        known = sorted([(rank, each) for rank, each in ranked if rank is not None], key=itemgetter(0))
+            every.sort(key=lambda write: write.version not in self.ranks)
+            return order, [self._row(write, RowCertainty.ORDERED) for write in every]
+        ranked = [(ranks.get(write.version), write) for write in every]
+        known = sorted([(rank, write) for rank, write in ranked if rank is not None], key=itemgetter(0))
         tied = {rank for (rank, a), (next_rank, b) in pairwise(known) if rank == next_rank and a.op != b.op}
-        rows = [self._row(each, RowCertainty.TIED if rank in tied else RowCertainty.ORDERED) for rank, each in known]
-        return order, rows + [self._row(each, RowCertainty.UNKNOWN) for rank, each in ranked if rank is None]
+        rows = [self._row(write, RowCertainty.TIED if rank in tied else RowCertainty.ORDERED) for rank, write in known]
+        return order, rows + [self._row(write, RowCertainty.UNKNOWN) for rank, write in ranked if rank is None]
 
     def _row(self, write: KeyWrite, place: RowCertainty) -> VersionRow:
         return VersionRow(self.texts[write.version], write.op, place, self.readers.get(write.version, ()))

@@ -60,7 +60,7 @@ class Scene:
     def __init__(self, history: History, results: Results, story: Story | None) -> None:
         self._history = history
         self._drill = table_of(results)
-        self._named_groups = {f"region {each}" for each in story.regions} if story else set()
+        self._named_groups = {f"region {region}" for region in story.regions} if story else set()
         self.timed = bool(history.time[-1] > history.time[0])
         first = int(history.time[0])
         self.origin = first - first % SECOND if self.timed and (first > _DAY or begin_of_epoch(history)) else 0
@@ -72,14 +72,18 @@ class Scene:
         if readbacks := int((history.f[find_invocations(history)] == f_code(history, READBACK)).sum()):
             extra = count(readbacks, "operation")
             self.notes.append(f"The timeline's count includes {extra} for reading commits back; the totals do not.")
-        self._incidents = [(each, self._find(each.ops[:_OPS])) for each in results.incidents[:_INCIDENTS]]
+        self._incidents = [(incident, self._find(incident.ops[:_OPS])) for incident in results.incidents[:_INCIDENTS]]
         anomalies = results.anomalies()
-        leading = [number for each in results.incidents for number in each.proof[:1] if 0 <= number < len(anomalies)]
+        leading = [
+            number for incident in results.incidents for number in incident.proof[:1] if 0 <= number < len(anomalies)
+        ]
         if story:
             leading.insert(0, story.anomaly)
         chosen = [anomalies[number] for number in dict.fromkeys([*leading, *range(len(anomalies))])][:_PROOFS]
-        self._proofs = [(each, self._find([*(e.source for e in each.cycle), *each.ops][:_OPS])) for each in chosen]
-        self.opening = list(self._find(each.op for each in story.transactions).values()) if story else []
+        self._proofs = [
+            (anomaly, self._find([*(e.source for e in anomaly.cycle), *anomaly.ops][:_OPS])) for anomaly in chosen
+        ]
+        self.opening = list(self._find(txn.op for txn in story.transactions).values()) if story else []
 
     def _find(self, indices: Iterable[int]) -> dict[int, int]:
         """Map each operation index to the position of its invocation. Skip indices that the history lacks."""
@@ -97,7 +101,9 @@ class Scene:
 
         They are the incidents and anomalies, or else the start, the end and the first faults.
         """
-        times = [time for each, _ in self._incidents for time in (each.start_ns, each.end_ns) if time is not None]
+        times = [
+            time for incident, _ in self._incidents for time in (incident.start_ns, incident.end_ns) if time is not None
+        ]
         if found := self._positions_at(times) + self.named_positions():
             return found, "around the incidents" if self._incidents else "around the anomalies"
         ends = [0, self._history.n - 1]

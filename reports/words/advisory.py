@@ -15,7 +15,7 @@ from quorumquake.reports.rules.section import rule_heading
 
 _NAME: Final = 60  # characters
 _SENTENCE: Final = 2_000
-_FINDINGS: Final = "{% for each in found %}<p>{{ each }}</p>{% else %}<p>It has found nothing.</p>{% endfor %}"
+_FINDINGS: Final = "{% for sentence in found %}<p>{{ sentence }}</p>{% else %}<p>It has found nothing.</p>{% endfor %}"
 
 
 def advisory_title(name: str, rule: str = "") -> str:
@@ -31,8 +31,8 @@ def title_of(finding: Anomaly) -> str:
 def reported_words(results: Results) -> str:
     """Return a sentence for each option with which a finding would fail the run, each after a space."""
     titles: defaultdict[str, dict[str, None]] = defaultdict(dict)
-    for each in results.only_reported():
-        titles[failing_option(each.name)][title_of(each)] = None
+    for finding in results.only_reported():
+        titles[failing_option(finding.name)][title_of(finding)] = None
     return "".join(
         f" Also found: {listed(list(found))}{f'; that fails a run only with --{option} fail' if option else ''}."
         for option, found in titles.items()
@@ -60,11 +60,11 @@ def advisory_sections(results: Results, check: str, title: str) -> list[Section]
         Section(
             check,
             title,
-            each.totals,
+            advisory.totals,
             _FINDINGS,
-            {"found": list(map(finding_sentence, each.found))},
-            is_open=bool(each.found),
+            {"found": list(map(finding_sentence, advisory.found))},
+            is_open=bool(advisory.found),
         )
-        for each in results.advisories()
-        if each.check == check
+        for advisory in results.advisories()
+        if advisory.check == check
     ]

@@ -16,8 +16,8 @@ def _gaps(results: Results) -> list[str] | None:
 
 def _may_be_of_library(results: Results) -> bool:
     """Return whether TiKV is accused only of broken rules that a client library can also break."""
-    doubtful = {each.label for each in results.broken_rules() if each.may_be_of_library}
-    accused = {each.rule for verdict in filter(blames_cluster, results.verdicts) for each in verdict.anomalies}
+    doubtful = {rule.label for rule in results.broken_rules() if rule.may_be_of_library}
+    accused = {anomaly.rule for verdict in filter(blames_cluster, results.verdicts) for anomaly in verdict.anomalies}
     return bool(accused) and accused <= doubtful
 
 

@@ -35,7 +35,7 @@ def in_force_words(anomaly: Anomaly) -> str:
         return ""
     faults = fault_names(anomaly.faults) or ("requests" if anomaly.requests else "none")  # a round that was cut short
     when = f" ({period(anomaly.start_ns, anomaly.end_ns)})" if anomaly.end_ns else ""  # 0: the history has no times
-    requests = [printable(each, 2 * _LIMIT) for each in anomaly.requests or ()]
+    requests = [printable(sentence, 2 * _LIMIT) for sentence in anomaly.requests or ()]
     return " ".join([f"Faults in force at that time{when}: {faults}.", *requests])
 
 

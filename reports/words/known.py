@@ -15,7 +15,7 @@ from quorumquake.reports.words.known_matches import LONGEST_EXAMPLE
 
 def known_labels(known: Sequence[AcceptedAnomaly]) -> str:
     """List the bug reports that explain anomalies of a run; empty if there are none."""
-    return listed(list(dict.fromkeys(printable(each.label, 100) for each in known if each.covers)))
+    return listed(list(dict.fromkeys(printable(entry.label, 100) for entry in known if entry.covers)))
 
 
 def recognition_words(results: Results) -> str:
@@ -24,16 +24,16 @@ def recognition_words(results: Results) -> str:
     The text is empty if none is recognised. Otherwise it begins with a space.
     """
     anomalies = results.anomalies()
-    recognised = Counter((each.name, each.recognised) for each in anomalies if each.recognised)
+    recognised = Counter((anomaly.name, anomaly.recognised) for anomaly in anomalies if anomaly.recognised)
     if not recognised:
         return ""
-    explained = Counter(each.name for each in anomalies)
+    explained = Counter(anomaly.name for anomaly in anomalies)
     words = ""
     for (name, match), number in recognised.items():
         total = max(explained[name], results.counts().get(name, 0))
         share = f", in {number:,} of {total:,} cases," if number < total else ""
         words += " " + printable(match.sentence_on(f"The anomaly {name}{share}"), LONGEST_EXAMPLE)
-    if new := list(dict.fromkeys(printable(each.name, 60) for each in anomalies if not each.recognised)):
+    if new := list(dict.fromkeys(printable(anomaly.name, 60) for anomaly in anomalies if not anomaly.recognised)):
         words += f" Not recognised as a known bug: {listed(new)}."
     return words
 

@@ -65,12 +65,14 @@ def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
     """Add up the matches of each ``--known`` entry over several runs, and keep the first example of each."""
     merged: dict[tuple[str, str, str, str], KnownEntry] = {}
     for run in runs:
-        for each in run:
-            entry = merged.setdefault((each.anomaly, each.text, each.link, each.until), KnownEntry(each))
-            entry.runs += each.count > 0
-            entry.anomalies += each.count
-            if each.anomalies and not entry.example:
-                text = each.anomalies[0].explanation.removeprefix(f"{each.anomaly}: ")
+        for accepted in run:
+            entry = merged.setdefault(
+                (accepted.anomaly, accepted.text, accepted.link, accepted.until), KnownEntry(accepted)
+            )
+            entry.runs += accepted.count > 0
+            entry.anomalies += accepted.count
+            if accepted.anomalies and not entry.example:
+                text = accepted.anomalies[0].explanation.removeprefix(f"{accepted.anomaly}: ")
                 entry.example = printable(upper_first(text), LONGEST_EXAMPLE)
-                entry.shipped = msgspec.UNSET if each.until else each.anomalies[0].recognition
+                entry.shipped = msgspec.UNSET if accepted.until else accepted.anomalies[0].recognition
     return list(merged.values())

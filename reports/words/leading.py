@@ -33,32 +33,37 @@ def leading(results: Results) -> Leading:
     """
     anomalies = results.anomalies()
     is_real = bool(results.cluster) and not parse_cluster(results.cluster).simulated
-    proved = [(each, [anomalies[at] for at in each.proof if 0 <= at < len(anomalies)]) for each in results.incidents]
+    proved = [
+        (incident, [anomalies[at] for at in incident.proof if 0 <= at < len(anomalies)])
+        for incident in results.incidents
+    ]
     if is_real and (mistake := _first_mistake(results)):
-        owners = (each for each, proof in proved if mistake in proof)
-        alike = (each for each in results.incidents if mistake.name in each.anomalies)
+        owners = (incident for incident, proof in proved if mistake in proof)
+        alike = (incident for incident in results.incidents if mistake.name in incident.anomalies)
         return Leading(next(owners, None) or next(alike, None), mistake)
     if not any(proof for _, proof in proved):
         return Leading(next(iter(results.incidents), None), next(iter(anomalies), None))
     # Checkers explain only their first anomalies, so the largest incident may have none, or only one that was near it.
-    proved = [(each, proof) for each, proof in proved if proof]
-    own = [(each, _among(each, proof)) for each, proof in proved if each.kind == proved[0][0].kind]
-    incident, proof = next(((each, proof) for each, proof in own if proof), proved[0])
-    direct = [each for each in proof if is_real and each.name in _DIRECT]
-    return Leading(incident, min(direct, key=lambda each: (each.end_ns or math.inf, each.name), default=proof[0]))
+    proved = [(incident, proof) for incident, proof in proved if proof]
+    own = [(incident, _among(incident, proof)) for incident, proof in proved if incident.kind == proved[0][0].kind]
+    incident, proof = next(((incident, proof) for incident, proof in own if proof), proved[0])
+    direct = [anomaly for anomaly in proof if is_real and anomaly.name in _DIRECT]
+    return Leading(
+        incident, min(direct, key=lambda anomaly: (anomaly.end_ns or math.inf, anomaly.name), default=proof[0])
+    )
 
 
 def with_leading_first(results: Results) -> Results:
     """Return the results with their leading incident as the first one, for a page that lists them all."""
     first, anomalies = leading(results).incident, results.anomalies()
-    ordered = sorted(results.incidents, key=lambda each: each is not first)
-    return replace(results, incidents=[with_gist(each, anomalies) for each in ordered])
+    ordered = sorted(results.incidents, key=lambda incident: incident is not first)
+    return replace(results, incidents=[with_gist(incident, anomalies) for incident in ordered])
 
 
 def _among(incident: Incident, proof: list[Anomaly]) -> list[Anomaly]:
     """Return the anomalies that have one of the incident's operations; all of them if it has no operations."""
     ops = set(incident.ops)
-    return [each for each in proof if not ops or not ops.isdisjoint(each.ops)]
+    return [anomaly for anomaly in proof if not ops or not ops.isdisjoint(anomaly.ops)]
 
 
 def _first_mistake(results: Results) -> Anomaly | None:
@@ -66,5 +71,5 @@ def _first_mistake(results: Results) -> Anomaly | None:
     if any(map(blames_cluster, results.verdicts)):
         return None
     verdicts = sorted(results.verdicts, key=lambda verdict: verdict.valid is not False)
-    found = [each for verdict in verdicts if verdict.checker in CLIENT_CHECKERS for each in verdict.anomalies]
-    return min(found, key=lambda each: each.name == CLIENT_DAMAGE, default=None)
+    found = [anomaly for verdict in verdicts if verdict.checker in CLIENT_CHECKERS for anomaly in verdict.anomalies]
+    return min(found, key=lambda anomaly: anomaly.name == CLIENT_DAMAGE, default=None)

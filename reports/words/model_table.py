@@ -59,7 +59,7 @@ def _beyond(models: Mapping[str, Validity], promises: Sequence[str]) -> list[str
     """
     broken = [model for model, valid in models.items() if valid is False and promises and model in ALL_MODELS]
     owed = [model for model in broken if is_below(model, promises)]
-    return [model for model in broken if not any(model in stronger(each) for each in owed)]
+    return [model for model in broken if not any(model in stronger(required) for required in owed)]
 
 
 def transaction_rows(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> list[tuple[str, list[Cell]]]:

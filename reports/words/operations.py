@@ -154,7 +154,7 @@ def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
     Of a read of a bank, only the accounts in ``written`` get a line.
     """
     if is_txn(op):
-        facts = [micro_op_text(each) for each in op.value]
+        facts = [micro_op_text(micro_op) for micro_op in op.value]
         return facts if len(facts) <= _FACTS else [*facts[: _FACTS - 1], f"and {len(facts) - _FACTS + 1} more"]
     if requests := (op.ext or {}).get("requests"):
         return [_request(invocation.time, *request) for request in requests]
@@ -163,7 +163,7 @@ def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
     if wrote:
         return [_change(account, read.get(account), wrote.get(account)) for account in sorted(read | wrote)][:_FACTS]
     if read:
-        return _of_read(list(read.values()), written) if op.f == "read" else [_seen(each) for each in read.values()]
+        return _of_read(list(read.values()), written) if op.f == "read" else [_seen(record) for record in read.values()]
     news = op.value not in (None, invocation.value) and not isinstance(op.value, dict)
     return [f"returned {printable(op.value, 60)}"] if news else []
 

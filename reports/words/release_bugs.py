@@ -68,7 +68,10 @@ def described_builds(description: Any) -> list[Build]:
     if about.upgrade and about.upgrade.versions.keys() >= {"tikv", "pd"}:
         stores, pd, source = [about.upgrade.versions["tikv"][1]], about.upgrade.versions["pd"][1], about.upgrade
     return [
-        *(build_in("TiKV", each, source.git_hashes.get("tikv", ()), source.images.get("kv", "")) for each in stores),
+        *(
+            build_in("TiKV", version, source.git_hashes.get("tikv", ()), source.images.get("kv", ""))
+            for version in stores
+        ),
         build_in("PD", pd, source.git_hashes.get("pd", ()), source.images.get("pd", "")),
     ]
 
@@ -91,7 +94,7 @@ def bugs_line(builds: Sequence[Build]) -> str:
 
 def named_bugs_line(builds: Sequence[Build]) -> str:
     """Return ``bugs_line`` after the version of the stores, for a screen on several releases."""
-    versions = [each.name for each in builds if each.component == "TiKV" and each.version]
+    versions = [build.name for build in builds if build.component == "TiKV" and build.version]
     return f"{listed(versions)} {bugs_line(builds)}" if versions else bugs_line(builds)
 
 
@@ -122,8 +125,8 @@ def bug_rows(bugs: Sequence[KnownBug]) -> list[tuple[KnownBug, str]]:
 def bugs_section(builds: Sequence[Build]) -> Section:
     """Return the section that lists the known bugs of these builds with their links."""
     certain, possible = _split(known_bugs(builds))
-    names = [f"{each.component} {each.name if each.version else 'of an unknown version'}" for each in builds]
-    others = sorted({each.component for each in builds if not each.is_release}, reverse=True)
+    names = [f"{build.component} {build.name if build.version else 'of an unknown version'}" for build in builds]
+    others = sorted({build.component for build in builds if not build.is_release}, reverse=True)
     doubt = "We do not know in which release each of these bugs began."
     if others:
         doubt = f"We do not know the tested {listed(others)} as a release; a hotfix, a nightly or an own build differs."

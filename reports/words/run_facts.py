@@ -52,7 +52,7 @@ def tested_build(folder: RunFolder) -> str:
     """Return a run's seed, and its servers if they are real: ``seed 7, on TiKV 8.5.4 in Docker``."""
     spec = spec_content(folder)
     about = _table(spec.get("description"))
-    versions = sorted({each.lstrip("v") for each in store_versions(about.get("stores")) if each})
+    versions = sorted({version.lstrip("v") for version in store_versions(about.get("stores")) if version})
     tikv = f"TiKV {listed(versions)}" if versions and about.get("kind") != "simulated" else ""
     cluster = parse_cluster(str(spec.get("cluster", "")))
     where = " in Docker" if cluster.new_servers else f" at {printable(spec.get('cluster', ''), _NAME)}"
@@ -111,8 +111,8 @@ def store_versions(stores: Any) -> list[str]:
     """Return the version of each store. Clusters in Docker and others describe their stores in different ways."""
     if isinstance(stores, Mapping):
         return [str(version) for version in stores.values()]
-    each = stores if isinstance(stores, list) else []
-    return [str(store.get("version", "")) if isinstance(store, Mapping) else "" for store in each]
+    entries = stores if isinstance(stores, list) else []
+    return [str(store.get("version", "")) if isinstance(store, Mapping) else "" for store in entries]
 
 
 def _table(value: Any) -> Mapping[str, Any]:

@@ -139,12 +139,12 @@ def incident_summary(results: Results) -> str:
     anomaly = leading(results).anomaly
     is_in_headline = incident_words(results) or (anomaly and first.sentence.startswith(upper_first(gist(anomaly))))
     proved = first.details if is_in_headline else [first.sentence, *first.details]
-    return " ".join(filter(None, (*(printable(each, _SENTENCE) for each in proved), coincidence_words(first))))
+    return " ".join(filter(None, (*(printable(sentence, _SENTENCE) for sentence in proved), coincidence_words(first))))
 
 
 def coincidence_words(incident: Incident) -> str:
     """Return text that names the faults at the time of a problem, and warns that this proves no cause; or empty."""
-    faults = " ".join(printable(each, _SENTENCE) for each in incident.coincides)
+    faults = " ".join(printable(sentence, _SENTENCE) for sentence in incident.coincides)
     return faults and f"At the same time, which proves no cause: {faults}"
 
 
@@ -176,17 +176,19 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
         done += f", under {fault_counts(seen.faults)}" if seen.faults else ", without faults"
     if results.valid is True:
         ignored = f" {client}; --client-anomalies ignores this." if client else ""
-        shown = (each for each in results.verdicts if each.checker not in PROBING and MEASURED in each.details)
-        measured = "".join(f" {upper_first(each.details[MEASURED])}." for each in shown)
+        shown = (
+            verdict for verdict in results.verdicts if verdict.checker not in PROBING and MEASURED in verdict.details
+        )
+        measured = "".join(f" {upper_first(verdict.details[MEASURED])}." for verdict in shown)
         passed = (
             "Every check of the history passed."
-            if any(each.found for each in results.advisories())
+            if any(advisory.found for advisory in results.advisories())
             else "Every check passed."
         )
         passed = "No other anomaly was found." if known_labels(results.known) else passed
         return f"{passed}{measured} {done}.{ignored}{_never_verified_words(results)}"
     reasons = _reasons(results)
-    if excused := [each.checker for each in results.verdicts if each.note.endswith(EXCUSED)]:
+    if excused := [verdict.checker for verdict in results.verdicts if verdict.note.endswith(EXCUSED)]:
         reasons.append(f"the client's damage may hide anomalies of TiKV from the checks of {listed(excused)}")
     if client and not reasons:
         doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its promises"
@@ -236,7 +238,7 @@ def _client_error(results: Results) -> str:
 
 def _client_note(results: Results) -> str:
     """Return the remarks of the checkers of the client library, joined by semicolons; empty if there are none."""
-    notes = [each.note.rstrip(".") for each in results.verdicts if each.checker in CLIENT_CHECKERS]
+    notes = [verdict.note.rstrip(".") for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS]
     return "; ".join(note for note in notes if note and note != NOT_READ_BACK and not note.endswith(EXCUSED))
 
 
@@ -340,9 +342,9 @@ def describe_equal(exits: Sequence[ServerExit]) -> str:
     first, last = exits[0], exits[-1]
     if len(exits) == 1:
         return first.describe() + first.describe_end()
-    times = sum(each.failed_starts or 1 for each in exits)
-    nodes = listed(sorted({each.node for each in exits}))
+    times = sum(failure.failed_starts or 1 for failure in exits)
+    nodes = listed(sorted({failure.node for failure in exits}))
     until = "" if first.failed_starts else f", last at {last.time / SECOND:.1f} s"
-    down = sorted({each.node for each in exits if each.restarted is None and each.describe_end()})
+    down = sorted({failure.node for failure in exits if failure.restarted is None and failure.describe_end()})
     end = f"; {listed(down)} {'were' if len(down) > 1 else 'was'} down until the end" if down else ""
     return f"{first.describe()}; the same happened {times:,} times in all, to {nodes}{until}{end}"

@@ -86,7 +86,7 @@ class Finding:
 
     def story(self, *requests: TracedRequest) -> Story:
         if requests:
-            write_trace(self.folder, sorted(requests, key=lambda each: each.sent))
+            write_trace(self.folder, sorted(requests, key=lambda request: request.sent))
         story = build_story(self.folder, self.results(), self.history())
         assert story is not None
         assert "incomplete" not in " ".join(story.missing)

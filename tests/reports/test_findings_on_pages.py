@@ -44,9 +44,16 @@ def _no_figures(monkeypatch):
 
 def crashed(*ends):
     anomalies = [
-        Anomaly("server-crash", [], f"the server {each.describe()}", start_ns=each.time, end_ns=each.time, facts=facts)
-        for each in ends
-        for facts in [Facts.of_crash(each.node, each.panic)]
+        Anomaly(
+            "server-crash",
+            [],
+            f"the server {server_exit.describe()}",
+            start_ns=server_exit.time,
+            end_ns=server_exit.time,
+            facts=facts,
+        )
+        for server_exit in ends
+        for facts in [Facts.of_crash(server_exit.node, server_exit.panic)]
     ]
     verdict = Verdict(
         "servers", False, anomalies, {"server-crash": len(ends)}, details={"exits": msgspec.to_builtins(ends)}
@@ -68,7 +75,7 @@ def stored(base, results):
 def programs(folder, *rules):
     result = FuzzResult("docker", 1, "", "unknown", [], drawn=9, judged=9, versions=["8.5.4"])
     result.findings = [
-        FuzzFinding(carry_out(program_of("1 get a")), Violation(each, (1,), "Wrong."), 3, 3) for each in rules
+        FuzzFinding(carry_out(program_of("1 get a")), Violation(rule, (1,), "Wrong."), 3, 3) for rule in rules
     ]
     result.locate(folder)
     return result

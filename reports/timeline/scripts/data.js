@@ -96,7 +96,7 @@ export class Data {
     this.fullReads = runningTotals(index.fullReadSteps);
     this.size = this.begin.length;
     this.#detailBlocks = Math.ceil(this.size / index.blockOps);
-    this.proved = new Set([...index.proofs, ...index.incidents].flatMap((each) => each.ops));
+    this.proved = new Set([...index.proofs, ...index.incidents].flatMap((found) => found.ops));
     this.recordsNodes = index.stores.some((nodes) => nodes.length > 0);
     const leaders = index.leaders.flatMap((group) => group.terms.map((term) => term[2]));
     const targets = index.faults.flatMap((fault) => fault.nodes);

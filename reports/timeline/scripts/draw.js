@@ -178,7 +178,7 @@ export class Chart {
   #drawBands(paint) {
     const { bands, left, width } = this.layout;
     const shown = bands.filter((band) => band.end >= this.view.from && band.begin <= this.view.to);
-    for (const band of shown.filter((each) => each.form !== "point")) {
+    for (const band of shown.filter((band) => band.form !== "point")) {
       const x = Math.max(this.x(band.begin), left);
       const length = Math.max(Math.min(this.x(band.end), width) - x - 1, 2);
       if (band.form === "hollow") paint.use(band.colour).outline(x, band.y, length, band.height, { dashed: true });
@@ -186,7 +186,7 @@ export class Chart {
       paint.use("ink", band.faded ? 0.45 : 1);
       paint.write(band.text, x + 4, band.y + band.height / 2, { room: length - 6, size: 10.5 });
     }
-    for (const band of shown.filter((each) => each.form === "point")) {
+    for (const band of shown.filter((band) => band.form === "point")) {
       paint.use("muted", band.faded ? 0.35 : 1).diamond(this.x(band.begin), band.y + band.height / 2, 4.5);
       if (shown.length > LABELLED_BANDS) continue;
       const later = shown.filter((other) => other !== band && other.y === band.y && other.end >= band.begin);

@@ -191,7 +191,7 @@ export class Explorer {
     part("logs").replaceChildren(...logs);
     part("life").replaceChildren(...life);
     if (focused && !focused.isConnected) {
-      const same = [...part("panel").querySelectorAll("button")].find((each) => each.ariaLabel === focused.ariaLabel);
+      const same = [...part("panel").querySelectorAll("button")].find((tool) => tool.ariaLabel === focused.ariaLabel);
       ((focused.ariaLabel && same) || part("chart")).focus({ preventScroll: true });
     }
   }

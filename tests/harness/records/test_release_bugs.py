@@ -20,7 +20,7 @@ def standing(build, name):
 
 
 def test_exactly_these_releases_have_the_bug_of_ingests():
-    having = [each for each in bug_list().commits["TiKV"] if standing(Build("TiKV", each), 19891) is not LACKS]
+    having = [release for release in bug_list().commits["TiKV"] if standing(Build("TiKV", release), 19891) is not LACKS]
     assert having == ["v7.5.7", "v8.5.3", "v8.5.4", "v8.5.5", "v8.5.6", "v8.5.7"]
 
 
@@ -98,12 +98,12 @@ def test_the_newest_patch_is_that_of_the_line(version, newest):
 @pytest.mark.parametrize("bug", bug_list().bugs, ids=lambda bug: f"{bug.component}-{bug.issue}")
 def test_each_entry_has_a_patch_with_the_fix_and_a_release_with_the_bug(bug):
     releases = bug_list().commits[bug.component]
-    assert any(each in releases and numbers_of(each)[2] for each in bug.fixed_in)
-    assert any(standing(Build(bug.component, each), bug.title) is not LACKS for each in releases)
+    assert any(release in releases and numbers_of(release)[2] for release in bug.fixed_in)
+    assert any(standing(Build(bug.component, release), bug.title) is not LACKS for release in releases)
 
 
 def test_both_lists_agree_on_the_fixes():
-    listed = {f"https://github.com/tikv/{each.component.lower()}/issues/{each.issue}": each for each in bug_list().bugs}
-    both = [each for each in shipped_findings().values() if each.report in listed]
+    listed = {f"https://github.com/tikv/{bug.component.lower()}/issues/{bug.issue}": bug for bug in bug_list().bugs}
+    both = [finding for finding in shipped_findings().values() if finding.report in listed]
     assert both
-    assert [each.fixed_in for each in both] == [listed[each.report].fixed_in for each in both]
+    assert [finding.fixed_in for finding in both] == [listed[finding.report].fixed_in for finding in both]

@@ -22,7 +22,7 @@ def copied(tmp_path, name, lines):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / name).write_bytes(b"".join(lines))
     copy = CleanCopy(RunFolder(tmp_path / "run"), tmp_path / "copy", hides_cluster=False)
-    copy.fill((), [each.record for each in recorded_checks()])
+    copy.fill((), [check.record for check in recorded_checks()])
     assert copy.left_out == {}
     return (tmp_path / "copy" / name).read_bytes().splitlines()
 

@@ -50,7 +50,7 @@ def plant_markers(folder, outside):
     """Put ``private-`` where nobody may see it, and ``foreign-`` where only the user may allow that."""
     folder.write_origin(0)
     lines = ["foreign-log password=private-word", *PEM]
-    (folder.logs / "kv1.log").write_text("".join(f"1970-01-01T00:00:01.000000000Z [WARN] {each}\n" for each in lines))
+    (folder.logs / "kv1.log").write_text("".join(f"1970-01-01T00:00:01.000000000Z [WARN] {line}\n" for line in lines))
     folder.clients.write_text("foreign-client https://me:private-word@host\n")
     for file in (outside, folder.report, folder.journal, folder.path / "client.key"):
         file.write_text("private-file")

@@ -76,7 +76,7 @@ def test_a_known_bug_is_named_even_if_another_anomaly_leads(folder, capsys, name
 def test_the_steps_explain_private_servers_and_the_relay(folder, spec, notes):
     edit_json(folder.spec, **spec)
     issue = issue_of(folder)
-    assert [each for each in (IMAGES, OWN_CLUSTER, RELAY) if each in issue] == notes
+    assert [note for note in (IMAGES, OWN_CLUSTER, RELAY) if note in issue] == notes
 
 
 def test_the_steps_of_a_program_explain_private_images():

@@ -18,7 +18,9 @@ def verdict(checker, name, nodes=(), **more):
 
 
 def crash(node, name="server-crash"):
-    exits = [{"time": time, "node": each, "exit_code": 1, "cause": "crash"} for time, each in ((1, "kv2"), (5, node))]
+    exits = [
+        {"time": time, "node": server, "exit_code": 1, "cause": "crash"} for time, server in ((1, "kv2"), (5, node))
+    ]
     return verdict("servers", name, [node], details={"exits": exits})
 
 
@@ -59,5 +61,5 @@ def test_the_report_goes_to_the_project_that_is_to_blame(stored, capsys, *, verd
     assert guarded(lambda: invoke(["bug-report", str(folder.path)])) == 0
     assert advice in " ".join(capsys.readouterr().err.split())
     text = (folder.path / "bug-report.md").read_text()
-    assert [each for each in (OF_TIKV, OF_PD, OF_LIBRARY) if each in text] == [heading]
+    assert [heading for heading in (OF_TIKV, OF_PD, OF_LIBRARY) if heading in text] == [heading]
     assert all(part in text for part in ("quorumquake run", "clients: ", "versions: "))

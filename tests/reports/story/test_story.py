@@ -115,7 +115,7 @@ def test_the_order_of_requests_and_events_suggests_one_cause(finding, cause):
         finding.log(*line)
     finding.log(390, "kv3", ELECTED, region=77)
     story = finding.story(*requests)
-    assert [each for each in CAUSES if each in " ".join(story.inferred)] == [cause]
+    assert [cause for cause in CAUSES if cause in " ".join(story.inferred)] == [cause]
     assert "seems" not in " ".join(story.observed)
     assert sum(step.is_central for step in story.steps if not step.is_from_log) == len(requests)
     assert "kv3" not in {line.node for line in story.logs}

@@ -162,7 +162,7 @@ def test_a_deep_run_on_a_real_tikv_has_one_line_for_its_known_bug(tmp_path):
     quorumquake("report", run)
     assert entries(quorumquake("check", run, "--only-new", "--save").stdout)["report"] == [str(run / "report.html")]
     page = html.unescape((run / "report.html").read_text())
-    assert all(each in page for each in ("https://github.com/tikv/tikv/issues/20000", "read.read_index.is_some()"))
+    assert all(text in page for text in ("https://github.com/tikv/tikv/issues/20000", "read.read_index.is_some()"))
 
 
 @pytest.mark.long
@@ -199,7 +199,7 @@ def test_a_search_on_a_real_tikv():
     assert len(shown["new"]) + len(shown["unknown"]) == len(summary.findings) + len(summary.blind)
     assert shown["repeat"][0].endswith("scenario.toml")
     page = html.unescape(rounds_overview(summary).render(""))
-    assert all(each.warning() in page for each in summary.known)
+    assert all(entry.warning() in page for entry in summary.known)
 
 
 def test_a_search_for_programs_on_a_real_tikv():

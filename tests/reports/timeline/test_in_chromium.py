@@ -240,7 +240,7 @@ def test_the_life_of_an_account_has_the_reads_that_saw_no_change(browser, tmp_pa
     new = [[0, 99, 1, 1, 0], *old[1:]]
     reads = [old, old, new, old[::-1], new, new[1:], old, old]
     file = tmp_path / "report.html"
-    file.write_text(render_report(made.results(), serial(*[("read", {"read": each}) for each in reads])), "utf-8")
+    file.write_text(render_report(made.results(), serial(*[("read", {"read": records}) for records in reads])), "utf-8")
     with visit(browser, f"{file.as_uri()}#key=0") as page:
         settle(page)
         rows = [row.locator("a").all_inner_texts() for row in page.locator("#x-life tbody tr").all()]
@@ -283,7 +283,7 @@ def test_histories_of_other_tools(browser, tmp_path, monkeypatch, entries, seen)
         page.press("#x-chart", "+")
         settle(page)
         assert page.is_disabled("#x-key")
-        assert [each for each in seen if each not in page.inner_text("#explorer")] == []
+        assert [phrase for phrase in seen if phrase not in page.inner_text("#explorer")] == []
 
 
 def is_on_screen(page, selector):

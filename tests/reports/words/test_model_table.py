@@ -31,7 +31,7 @@ def cells(text):
 
 
 def broken_from(*weakest):
-    broken = {model for each in weakest for model in stronger(each)}
+    broken = {model for weak in weakest for model in stronger(weak)}
     return {model: model not in broken for model in TRANSACTIONAL}
 
 

@@ -49,7 +49,7 @@ def test_the_report_names_the_bug_of_ingests_on_its_releases_and_stays_valid(tmp
 @pytest.mark.parametrize("options", [(), ("--details",)])
 def test_a_valid_run_counts_the_bugs_in_one_line(tmp_path, options):
     done = quorumquake("check", recorded(tmp_path, "v8.5.4").path, *options)
-    (line,) = (each for each in done.stdout.splitlines() if each.startswith("known bugs:"))
+    (line,) = (line for line in done.stdout.splitlines() if line.startswith("known bugs:"))
     assert done.returncode == ExitCode.VALID
     assert all(words in line for words in ("has ", " serious", " open", "v8.5.8"))
 
@@ -72,7 +72,7 @@ def test_after_an_upgrade_the_new_release_counts(tmp_path):
     versions = {"pd": ["8.5.2", "8.5.4"], "tikv": ["8.5.2", "8.5.4"]}
     upgrade = {"versions": versions, "images": {"pd": "pingcap/pd:v8.5.4", "kv": "pingcap/tikv:v8.5.4"}}
     builds = builds_of(recorded(tmp_path, "v8.5.2", upgrade=upgrade))
-    assert [(each.name, each.is_release) for each in builds] == [("v8.5.4", True)] * 2
+    assert [(build.name, build.is_release) for build in builds] == [("v8.5.4", True)] * 2
 
 
 def test_a_binary_is_no_release(tmp_path):
@@ -87,7 +87,7 @@ def test_a_run_without_a_description_of_real_servers_has_no_line(tmp_path, chang
 
 
 def test_a_gate_has_one_whole_line_for_each_release(tmp_path, monkeypatch):
-    lines = [named_bugs_line([Build("TiKV", each), Build("PD", each)]) for each in ("7.5.0", "8.5.4", "8.5.4")]
+    lines = [named_bugs_line([Build("TiKV", version), Build("PD", version)]) for version in ("7.5.0", "8.5.4", "8.5.4")]
     outcomes = {
         str(number): RunOutcome(ExitCode.VALID, "", "", "", effort=Effort(10, 1.0, "", line))
         for number, line in enumerate(lines)
