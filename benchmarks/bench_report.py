@@ -44,7 +44,7 @@ def time_opening(browser: Browser, file: Path) -> tuple[float, float]:
         session = context.new_cdp_session(page)
         session.send("Performance.enable")
         page.goto(file.as_uri())
-        page.wait_for_selector("#explorer[aria-busy=false]")
+        page.wait_for_selector("#interactive-timeline[aria-busy=false]")
         waited = page.evaluate("new Promise(done => requestAnimationFrame(() => done(performance.now())))") / 1000
         metrics = {each["name"]: each["value"] for each in session.send("Performance.getMetrics")["metrics"]}
         return waited, metrics["ProcessTime"]
@@ -67,7 +67,7 @@ def main(operations: int, names: list[str]) -> None:
             wall, cpu = subprocess.check_output([sys.executable, __file__, "--write", folder.path], text=True).split()
             source, file = folder.history, folder.report
             page = file.read_text(encoding="utf-8")
-            index = json.loads(zlib.decompress(base64.b64decode(re.findall(r'explorer-data">([^\n<]*)', page)[0])))
+            index = json.loads(zlib.decompress(base64.b64decode(re.findall(r'timeline-data">([^\n<]*)', page)[0])))
             if not index["opening"] or max(index["marks"]) < 2:
                 sys.exit(f"the timeline of {name} lacks the anomaly or the marks of Raft faults")
             waited, used = min(time_opening(browser, file) for _ in range(3))

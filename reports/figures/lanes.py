@@ -28,7 +28,7 @@ _LANE, _LANE_NAMED = 20.0, 38.0  # heights of a lane, without and with names abo
 _LANES, _BARS = 20, 900  # that are drawn at most
 
 
-class TimelineWindow(msgspec.Struct, frozen=True):
+class DrawnWindow(msgspec.Struct, frozen=True):
     """The part of a history that is drawn. ``times`` has the time of each entry in ns; unless ``timed``, its place.
 
     ``marked`` has the name, the start and the end of an anomaly without operations, which gets a lane of its own.
@@ -54,7 +54,7 @@ class _Bar(msgspec.Struct, frozen=True):
 
 def window_around(
     history: History, ops: Sequence[OpView], outage: Outage | None, anomaly: Anomaly | None
-) -> TimelineWindow | None:
+) -> DrawnWindow | None:
     """Return the time window around the anomaly's ``ops``, its own times, or else ``outage``; None if there is none."""
     timed = bool(history.n and history.time[-1])
     times = history.time if timed else np.arange(history.n)
@@ -69,7 +69,7 @@ def window_around(
         first, last = sorted((max(anomaly.start_ns, 0), max(anomaly.end_ns, 0)))
         margin = max((last - first) // 6, SECOND)
         marked = (anomaly.name, first, last)  # probes go on after the last operation, so the history sets no limit
-        return TimelineWindow(times, timed, max(first - margin, 0), last + margin, "Around the anomaly", marked)
+        return DrawnWindow(times, timed, max(first - margin, 0), last + margin, "Around the anomaly", marked)
     elif outage is not None and timed:
         first = outage.begin
         last = outage.end
@@ -77,11 +77,11 @@ def window_around(
     else:
         return None
     margin = max((last - first) // 6, 20 * MILLISECOND if timed else 2)
-    return TimelineWindow(times, timed, max(first - margin, 0), min(last + margin, int(times[-1])), title)
+    return DrawnWindow(times, timed, max(first - margin, 0), min(last + margin, int(times[-1])), title)
 
 
-def draw_timeline(
-    history: History, window: TimelineWindow, involved: Sequence[OpView], faults: Sequence[InjectedFault]
+def draw_lanes(
+    history: History, window: DrawnWindow, involved: Sequence[OpView], faults: Sequence[InjectedFault]
 ) -> Markup:
     """Draw the ``window`` as an ``svg`` element, with names at the operations in ``involved``."""
     labels = {op.position: op.label for op in involved}
@@ -89,7 +89,7 @@ def draw_timeline(
     lanes, processes_left_out = _lanes(bars, labels)
     bars = [bar for bar in bars if bar.process in lanes]
     drawn = sorted(bars, key=lambda bar: (bar.position not in labels, bar.begin - _end(bar, window)))[:_BARS]
-    parts, height = _draw_lanes(lanes, drawn, window, labels)
+    parts, height = _draw_rows(lanes, drawn, window, labels)
     left_out = [
         count(processes_left_out, "other process", "other processes") if processes_left_out else "",
         count(len(bars) - len(drawn), "short operation") if len(bars) > len(drawn) else "",
@@ -108,7 +108,7 @@ def draw_timeline(
     )
 
 
-def _bars(history: History, window: TimelineWindow) -> list[_Bar]:
+def _bars(history: History, window: DrawnWindow) -> list[_Bar]:
     begin = np.flatnonzero((history.process >= 0) & (history.type == INVOKE_CODE) & (window.times <= window.end))
     pair = history.pair[begin]
     seen = (pair < 0) | (window.times[pair] >= window.begin)
@@ -135,8 +135,8 @@ def _lanes(bars: Sequence[_Bar], labels: Mapping[int, str]) -> tuple[list[int], 
     return sorted([*involved, *others]), len(processes) - len(involved) - len(others)
 
 
-def _draw_lanes(
-    lanes: Sequence[int], bars: Sequence[_Bar], window: TimelineWindow, labels: Mapping[int, str]
+def _draw_rows(
+    lanes: Sequence[int], bars: Sequence[_Bar], window: DrawnWindow, labels: Mapping[int, str]
 ) -> tuple[list[Markup], float]:
     """Return the SVG elements of one row of bars per process in ``lanes``, and the y coordinate below the last.
 
@@ -163,7 +163,7 @@ def _draw_lanes(
     return parts, y + 4
 
 
-def _draw_anomaly(name: str, begin: int, end: int, middle: float, window: TimelineWindow) -> list[Markup]:
+def _draw_anomaly(name: str, begin: int, end: int, middle: float, window: DrawnWindow) -> list[Markup]:
     x, width = _x(begin, window), max(_x(end, window) - _x(begin, window), 3.0)
     when = period(begin, end) if end > begin else instant(end)
     return [
@@ -173,7 +173,7 @@ def _draw_anomaly(name: str, begin: int, end: int, middle: float, window: Timeli
     ]
 
 
-def _draw_bar(bar: _Bar, middle: float, window: TimelineWindow, *, involved: bool) -> Markup:
+def _draw_bar(bar: _Bar, middle: float, window: DrawnWindow, *, involved: bool) -> Markup:
     x, end = _x(bar.begin, window), _x(_end(bar, window), window)
     half = 6.5 if involved else 4.0
     kind = TYPES[bar.type]
@@ -182,7 +182,7 @@ def _draw_bar(bar: _Bar, middle: float, window: TimelineWindow, *, involved: boo
     return _tag("rect", title, x=x, y=middle - half, width=max(end - x, 2.0), height=2 * half, rx=2, class_=classes)
 
 
-def _bands(faults: Sequence[InjectedFault], window: TimelineWindow, height: float) -> Iterable[Markup]:
+def _bands(faults: Sequence[InjectedFault], window: DrawnWindow, height: float) -> Iterable[Markup]:
     """Shade the time of each fault."""
     for fault in faults:
         if fault.end_ns >= window.begin and fault.start_ns <= window.end:
@@ -191,7 +191,7 @@ def _bands(faults: Sequence[InjectedFault], window: TimelineWindow, height: floa
             yield _tag("rect", title, x=x, y=4, width=max(end - x, 1.5), height=height - 4, class_="band")
 
 
-def _axis(window: TimelineWindow, height: float) -> Iterable[Markup]:
+def _axis(window: DrawnWindow, height: float) -> Iterable[Markup]:
     """Draw a line and its time at each round number."""
     span = max(window.end - window.begin, 1)
     magnitude = 10 ** (len(str(span)) - 1)
@@ -204,11 +204,11 @@ def _axis(window: TimelineWindow, height: float) -> Iterable[Markup]:
         yield _text(label, min(x, _RIGHT - 14), height + 16, "axis", "middle")
 
 
-def _end(bar: _Bar, window: TimelineWindow) -> int:
+def _end(bar: _Bar, window: DrawnWindow) -> int:
     return window.end if bar.end is None else min(bar.end, window.end)
 
 
-def _x(time: int, window: TimelineWindow) -> float:
+def _x(time: int, window: DrawnWindow) -> float:
     share = (time - window.begin) / max(window.end - window.begin, 1)
     return _LEFT + min(max(share, 0.0), 1.0) * (_RIGHT - _LEFT)
 

@@ -48,7 +48,7 @@ from quorumquake.reports.epochs.section import (
     sampled_errors,
     slowest_faults,
 )
-from quorumquake.reports.figures.lanes import draw_timeline, window_around
+from quorumquake.reports.figures.lanes import draw_lanes, window_around
 from quorumquake.reports.pages.bug_links import recognitions_in
 from quorumquake.reports.pages.proofs import show_anomalies, show_incidents
 from quorumquake.reports.pages.render import jinja_environment, render_page
@@ -59,7 +59,7 @@ from quorumquake.reports.servers.leaders import leader_moves, leader_terms, read
 from quorumquake.reports.servers.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.statistics.overview import Overview, overview
 from quorumquake.reports.story.summary import beside_story, leads
-from quorumquake.reports.timeline.embed import build_explorer
+from quorumquake.reports.timeline.embed import build_timeline
 from quorumquake.reports.timeline.payload import PARALLEL_ENTRIES
 from quorumquake.reports.words.faults import earlier_outage_words, write_outage_words
 from quorumquake.reports.words.known_matches import entries_of
@@ -160,8 +160,8 @@ def render_report(
     traces = Traces.of_run(spec)
     story = build_story(folder, results, history)
     evidence = show_anomalies(history, results, windows, traces)
-    make_explorer = functools.partial(
-        build_explorer,
+    make_timeline = functools.partial(
+        build_timeline,
         history,
         results,
         threads=threads,
@@ -172,9 +172,9 @@ def render_report(
         requests=RequestTrace(folder) if folder else None,
         story=story,
     )
-    statistics, explorer = compute_both(
+    statistics, timeline = compute_both(
         lambda: statistics_sections(spec, history, seen, leaders),
-        make_explorer,
+        make_timeline,
         in_parallel=history.n >= PARALLEL_ENTRIES,
     )
     return _render(
@@ -185,10 +185,10 @@ def render_report(
         facts=facts or {},
         incidents=show_incidents(history, results, traces),
         evidence=evidence,
-        explorer=explorer,
-        script_hash=explorer.script_hash,
+        timeline=timeline,
+        script_hash=timeline.script_hash,
         story=story,
-        **_timeline(history, results, evidence[0].ops if evidence else [], seen),
+        **_static_picture(history, results, evidence[0].ops if evidence else [], seen),
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
         log_links=logs.links(page or folder.report) if logs and folder else {},
@@ -217,7 +217,7 @@ def _render_long_run(
         incidents=[(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents],
         story=build_story(folder, results, history),
         evidence=anomalies_of(results),
-        explorer=dict.fromkeys(("style", "script", "markup"), ""),
+        timeline=dict.fromkeys(("style", "script", "markup"), ""),
         log_links=logs.links(folder.report) if (logs := NodeLogs.open(folder)) else {},
         faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
         performance=epochs_figure(outline.rows, invalid_epochs(results)),
@@ -230,14 +230,14 @@ def _render_long_run(
     )
 
 
-def _timeline(history: History, results: Results, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
-    """Return the template's ``window`` and ``timeline``. ``involved`` are the operations of the first anomaly."""
+def _static_picture(history: History, results: Results, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
+    """Return the template's ``window`` and ``lanes``. ``involved`` are the operations of the first anomaly."""
     anomaly = leading_anomaly(results) if results.anomalies() else None
     outage = seen.longest_outage
     if (writes := write_outage_in(results)) and (outage is None or writes.length > outage.length):
         outage = Outage(writes.begin_ns, writes.end_ns, (), None)
     window = window_around(history, involved, outage, anomaly)
-    return {"window": window, "timeline": draw_timeline(history, window, involved, seen.causes) if window else ""}
+    return {"window": window, "lanes": draw_lanes(history, window, involved, seen.causes) if window else ""}
 
 
 def _threads(spec: Mapping[str, Any]) -> int:

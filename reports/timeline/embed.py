@@ -28,11 +28,11 @@ _IMPORT: Final = re.compile(r'^import [^;]* from "\./(.*)";\n', re.MULTILINE)
 _EXPORT: Final = re.compile("^export ", re.MULTILINE)
 
 
-class Explorer(msgspec.Struct, frozen=True):
-    """The parts that a page places.
+class Timeline(msgspec.Struct, frozen=True):
+    """The parts of the interactive timeline, which a template puts into its page.
 
-    The element ``#explorer`` is hidden until the script has started. Then the script gives ``<html>`` the class
-    ``exploring``, and the style hides elements of the class ``without-explorer``, except in print. A link to
+    The element ``#interactive-timeline`` is hidden until the script has started. Then the script gives ``<html>`` the
+    class ``has-timeline``, and the style hides elements of the class ``without-timeline``, except in print. A link to
     ``#op=N`` opens the operation with the index N (``OpView.index``).
 
     Attributes:
@@ -48,7 +48,7 @@ class Explorer(msgspec.Struct, frozen=True):
     script_hash: str
 
 
-def build_explorer(
+def build_timeline(
     history: History,
     results: Results,
     *,
@@ -59,7 +59,7 @@ def build_explorer(
     names: Mapping[str, str] | None = None,
     requests: RequestTrace | None = None,
     story: Story | None = None,
-) -> Explorer:
+) -> Timeline:
     """Return the timeline of a history of a run, or from any file that ``check`` takes.
 
     ``threads`` counts the client threads, 0 if that is not known. ``names`` has the name of the node at each address.
@@ -67,9 +67,9 @@ def build_explorer(
     """
     payload = build_payload(history, results, Extras(threads, leaders, logs, traces, names or {}, requests, story))
     script, script_hash = inline_script(_join_modules())
-    return Explorer(
+    return Timeline(
         markup=_read("timeline.html")
-        + Markup('<script type="text/plain" id="explorer-data">{}</script>').format(payload),
+        + Markup('<script type="text/plain" id="timeline-data">{}</script>').format(payload),
         style=_read("timeline.css"),
         script=script,
         script_hash=script_hash,

@@ -52,7 +52,7 @@ _SAMPLE: Final = 300  # operations
 
 
 class Extras(msgspec.Struct, frozen=True):
-    """What a run folder has beside the history; see ``build_explorer``."""
+    """What a run folder has beside the history; see ``build_timeline``."""
 
     threads: int
     leaders: Sequence[LeaderChange]

@@ -43,4 +43,4 @@ def visit(browser: Browser, address: Path | str, **device: Any) -> Iterator[Page
 
 def settle(page: Page) -> None:
     """Wait until the timeline and the address show the last change."""
-    page.wait_for_selector("#explorer[aria-busy=false]", state="attached")
+    page.wait_for_selector("#interactive-timeline[aria-busy=false]", state="attached")

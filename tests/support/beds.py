@@ -16,7 +16,7 @@ class Members(NamedTuple):
 
 BEDS = {
     "chromium": Members(
-        paths=tuple(f"tests/reports/test_{page}_in_chromium.py" for page in ("drill", "explorer", "html"))
+        paths=tuple(f"tests/reports/{page}/test_in_chromium.py" for page in ("drill", "run", "timeline"))
     ),
     "compose": Members(paths=("tests/servers/hosts/test_in_compose.py",)),
     "dask": Members(),

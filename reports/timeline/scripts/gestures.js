@@ -99,7 +99,7 @@ function listenToKeys(moves) {
     p: () => moves.step(-1),
     Escape: moves.close,
   };
-  chart.closest("#explorer")?.addEventListener("keydown", (given) => {
+  chart.closest("#interactive-timeline")?.addEventListener("keydown", (given) => {
     const event = /** @type {KeyboardEvent} */ (given);
     const typing = event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement;
     if (typing || event.ctrlKey || event.metaKey || event.altKey || !Object.hasOwn(keys, event.key)) return;

@@ -23,7 +23,7 @@ import { setUpGestures, setUpTools, showFilters } from "./tools.js";
 const ADDRESS_DELAY_MS = 150; // Safari limits how often a page may change its address
 
 /** The view, and all that the reader can do with it. The root is `aria-busy` until the page shows the view. */
-export class Explorer {
+export class Timeline {
   /** @type {Chart | undefined} */
   chart;
   /** The view that the panels show. @type {View | undefined} */
@@ -210,24 +210,24 @@ export class Explorer {
 }
 
 async function start() {
-  const root = document.getElementById("explorer");
-  const source = document.getElementById("explorer-data")?.textContent;
+  const root = document.getElementById("interactive-timeline");
+  const source = document.getElementById("timeline-data")?.textContent;
   if (!root || !source || !("DecompressionStream" in window)) return; // the static picture stays
-  const explorer = new Explorer(await loadData(source), root);
-  setUpTools(explorer);
-  setUpGestures(explorer);
+  const timeline = new Timeline(await loadData(source), root);
+  setUpTools(timeline);
+  setUpGestures(timeline);
   root.ariaBusy = "true";
   root.hidden = false;
-  document.documentElement.classList.add("exploring");
-  await explorer.followAddress();
-  addEventListener("hashchange", () => explorer.followAddress());
+  document.documentElement.classList.add("has-timeline");
+  await timeline.followAddress();
+  addEventListener("hashchange", () => timeline.followAddress());
   document.addEventListener("click", (event) => {
     // A link to the present address changes nothing, so the browser does not report it.
     const link = event.target instanceof Element ? event.target.closest("a[href^='#op=']") : null;
-    if (!event.defaultPrevented && link?.getAttribute("href") === location.hash) explorer.reveal();
+    if (!event.defaultPrevented && link?.getAttribute("href") === location.hash) timeline.reveal();
   });
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => explorer.render());
-  new ResizeObserver(() => requestAnimationFrame(() => explorer.render())).observe(root);
+  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => timeline.render());
+  new ResizeObserver(() => requestAnimationFrame(() => timeline.render())).observe(root);
 }
 
 await start();

@@ -27,7 +27,7 @@ export function button(text, action, description) {
   return made;
 }
 
-/** Return a part of explorer.html. @param {string} name */
+/** Return a part of timeline.html. @param {string} name */
 export function part(name) {
   return /** @type {HTMLElement} */ (document.getElementById(`x-${name}`));
 }

@@ -6,7 +6,7 @@ import { explainMarks } from "./hits.js";
 import { byName, clamp, duration, OUTCOMES, part } from "./text.js";
 
 /** @import { Data } from "./data.js" */
-/** @import { Explorer } from "./main.js" */
+/** @import { Timeline } from "./main.js" */
 
 const SUGGESTIONS = 300; // for a filter
 const PANEL_FROM = 0.6; // of the height of the screen
@@ -31,9 +31,9 @@ export function showFilters(data, view) {
   part("clear").hidden = FILTERS.every((name) => !view[name]);
 }
 
-/** @param {Explorer} explorer */
-export function setUpTools(explorer) {
-  const { index, nodes, proved } = explorer.data;
+/** @param {Timeline} timeline */
+export function setUpTools(timeline) {
+  const { index, nodes, proved } = timeline.data;
   const options = (/** @type {string[]} */ names) =>
     names
       .slice(0, SUGGESTIONS)
@@ -50,13 +50,13 @@ export function setUpTools(explorer) {
     if (!values.length) field(name).title = `The history names no ${name}s`;
   }
   for (const name of FILTERS)
-    field(name).addEventListener("input", () => explorer.change({ [name]: valueOfField(explorer.data, name) }));
+    field(name).addEventListener("input", () => timeline.change({ [name]: valueOfField(timeline.data, name) }));
   part("clear").addEventListener("click", () => {
-    explorer.change({ key: "", process: "", node: "", outcome: "" });
+    timeline.change({ key: "", process: "", node: "", outcome: "" });
     part("chart").focus({ preventScroll: true });
   });
   part("copy").addEventListener("click", async () => {
-    explorer.saveAddress();
+    timeline.saveAddress();
     const copied = await navigator.clipboard?.writeText(location.href).then(
       () => true,
       () => false,
@@ -64,13 +64,13 @@ export function setUpTools(explorer) {
     part("copied").textContent = copied ? "The link to this view is copied." : "Copy the link from the address bar.";
   });
   part("proved").hidden = !proved.size;
-  explainMarks(explorer.data);
-  const origin = index.origin === "0" ? [] : [`The axis counts from ${explorer.data.instant(0)}.`];
+  explainMarks(timeline.data);
+  const origin = index.origin === "0" ? [] : [`The axis counts from ${timeline.data.instant(0)}.`];
   const untimed = index.timed ? [] : ["The history has no times, so the axis counts its entries."];
   part("notes").textContent = [...index.notes, ...origin, ...untimed].join(" ");
 }
 
-/** Say what is at a point of the chart. @param {Explorer} explorer @param {number} x @param {number} y */
+/** Say what is at a point of the chart. @param {Timeline} timeline @param {number} x @param {number} y */
 function showTip({ chart, data }, x, y) {
   const band = chart?.bandAt(x, y);
   const op = band ? -1 : (chart?.operationAt(x, y, 4) ?? -1);
@@ -98,29 +98,29 @@ function revealPanel() {
   if (isBelow && hidden > 0) scrollBy(0, hidden);
 }
 
-/** @param {Explorer} explorer */
-export function setUpGestures(explorer) {
-  const { data } = explorer;
+/** @param {Timeline} timeline */
+export function setUpGestures(timeline) {
+  const { data } = timeline;
   listen({
-    zoom: (factor, x) => explorer.zoom(factor, x),
-    pan: (pixels) => explorer.pan(pixels),
-    step: (direction) => explorer.step(direction),
-    showAll: () => explorer.change({ from: 0, to: data.index.end }),
-    close: () => explorer.change({ op: -1 }),
-    hover: (x, y) => showTip(explorer, x, y),
+    zoom: (factor, x) => timeline.zoom(factor, x),
+    pan: (pixels) => timeline.pan(pixels),
+    step: (direction) => timeline.step(direction),
+    showAll: () => timeline.change({ from: 0, to: data.index.end }),
+    close: () => timeline.change({ op: -1 }),
+    hover: (x, y) => showTip(timeline, x, y),
     leave() {
       part("tip").hidden = true;
     },
     async pick(x, y, touch) {
-      const op = explorer.chart?.bandAt(x, y) ? -1 : (explorer.chart?.operationAt(x, y, touch ? 16 : 4) ?? -1);
-      showTip(explorer, x, y);
+      const op = timeline.chart?.bandAt(x, y) ? -1 : (timeline.chart?.operationAt(x, y, touch ? 16 : 4) ?? -1);
+      showTip(timeline, x, y);
       if (op < 0) return;
-      await explorer.change({ op });
+      await timeline.change({ op });
       revealPanel();
     },
     choose(first, last) {
-      const [from, to] = [first, last].map((x) => clamp(explorer.shareAt(x), 0, 1) * data.index.end);
-      explorer.change(first === last ? explorer.centredOn(from) : limitSpan(data, [from, to]));
+      const [from, to] = [first, last].map((x) => clamp(timeline.shareAt(x), 0, 1) * data.index.end);
+      timeline.change(first === last ? timeline.centredOn(from) : limitSpan(data, [from, to]));
     },
   });
 }

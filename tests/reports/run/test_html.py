@@ -206,7 +206,7 @@ def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch
 @pytest.mark.long
 def test_further_processes_write_the_same_page(bank_history: History, monkeypatch: pytest.MonkeyPatch) -> None:
     alone = made.page(made.results(), bank_history)
-    for module in ("html", "explorer.payload"):
+    for module in ("run.html", "timeline.payload"):
         monkeypatch.setattr(f"quorumquake.reports.{module}.PARALLEL_ENTRIES", 0)
     assert made.page(made.results(), bank_history) == alone
 

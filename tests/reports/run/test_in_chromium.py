@@ -76,7 +76,7 @@ def browse(tmp_path: Path) -> Callable[..., str]:
 def without_timeline(page: str) -> str:
     """Remove the two script elements that the page has by right: the data of the timeline, and its program."""
     page, found = re.subn(
-        r'<script type="(text/plain" id="explorer-data|module)">.*?</script>', "", page, flags=re.DOTALL
+        r'<script type="(text/plain" id="timeline-data|module)">.*?</script>', "", page, flags=re.DOTALL
     )
     assert found == 2
     return page

@@ -15,7 +15,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.timeline import payload
-from quorumquake.reports.timeline.embed import build_explorer
+from quorumquake.reports.timeline.embed import build_timeline
 from quorumquake.reports.timeline.lives import RowCertainty, VersionOrdering
 from tests.reports import made
 
@@ -27,8 +27,8 @@ class Data:
     """The data in the page, read as the scripts read it."""
 
     def __init__(self, history, results=None, **extras):
-        markup = build_explorer(history, results or Results(), **extras).markup
-        text = re.findall(r'explorer-data">([^<]*)', markup)[0]
+        markup = build_timeline(history, results or Results(), **extras).markup
+        text = re.findall(r'timeline-data">([^<]*)', markup)[0]
         self.size = len(text)
         firsts = [line.split(" ")[0] for line in text.split("\n")]
         self.index, *blocks = (json.loads(zlib.decompress(base64.b64decode(block))) for block in firsts)
@@ -74,7 +74,7 @@ def test_the_timeline_calls_a_store_as_the_faults_do():
     sources = {"read_sources": [["10.0.0.5:20160", "leader"], ["10.0.0.9:20160", "leader"]]}
     spec = made.spec(description={"nodes": {"kv1": "10.0.0.5:20160"}})
     page = render_report(made.results(), serial(("read", None, "ok", sources)), spec)
-    index = re.findall(r'explorer-data">([^<\n]*)', page)[0]
+    index = re.findall(r'timeline-data">([^<\n]*)', page)[0]
     assert json.loads(zlib.decompress(base64.b64decode(index)))["stores"] == [["10.0.0.9:20160", "kv1"]]
 
 

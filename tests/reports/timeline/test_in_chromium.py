@@ -183,14 +183,14 @@ def test_an_operation_of_a_proof_opens_with_all_that_is_known(browser, report):
         assert page.get_attribute("#x-panel dd a", "href") == f"http://127.0.0.1/trace/{trace}"
         assert f"{VALUE} of {NODE}, 4.000 to 10.000 s" in text(page, "panel")
         assert page.locator("#x-logs span").all_inner_texts() == [f"5.000 s kv1 second 5 {VALUE}"]
-        assert page.locator("#explorer :is(img, svg, script)").count() == 0
+        assert page.locator("#interactive-timeline :is(img, svg, script)").count() == 0
         assert 0 <= page.locator("#x-chart").bounding_box()["y"] < 450
         page.go_back()
         page.wait_for_selector(f"#x-panel h3:text-is('{first}')")
         page.goto(f"{report.as_uri()}#op=999&from=NaN&to=1e999&outcome=constructor")
         page.wait_for_selector("#x-status:text-is('The timeline has no operation 999.')")
         page.emulate_media(media="print")
-        assert (page.is_visible(".timeline"), page.is_visible("#explorer")) == (True, False)
+        assert (page.is_visible(".timeline"), page.is_visible("#interactive-timeline")) == (True, False)
 
 
 def test_fingers_on_a_dark_phone(browser, report):
@@ -219,8 +219,8 @@ def test_hostile_names_of_operations_faults_and_nodes_stay_text(browser, tmp_pat
     with visit(browser, f"{file.as_uri()}#op=0&from=0&to=99", **PHONE) as page:
         for _ in range(12):
             assert "\u202e" not in text(page, "panel") + text(page, "logs")
-            assert page.locator("#explorer :is(img, svg, script, iframe, link, meta)").count() == 0
-            assert page.evaluate("document.getElementById('explorer').scrollWidth") < 360
+            assert page.locator("#interactive-timeline :is(img, svg, script, iframe, link, meta)").count() == 0
+            assert page.evaluate("document.getElementById('interactive-timeline').scrollWidth") < 360
             page.keyboard.press("n")
         assert facts(page)["process"] == "11"
 
@@ -249,7 +249,7 @@ def test_the_life_of_an_account_has_the_reads_that_saw_no_change(browser, tmp_pa
 
 def test_without_scripts_the_picture_stays(browser, report):
     with visit(browser, report, java_script_enabled=False) as page:
-        assert (page.is_visible(".timeline"), page.is_visible("#explorer")) == (True, False)
+        assert (page.is_visible(".timeline"), page.is_visible("#interactive-timeline")) == (True, False)
 
 
 def test_a_script_that_the_policy_blocks_fails_a_test(browser, report, tmp_path):
@@ -283,7 +283,7 @@ def test_histories_of_other_tools(browser, tmp_path, monkeypatch, entries, seen)
         page.press("#x-chart", "+")
         settle(page)
         assert page.is_disabled("#x-key")
-        assert [phrase for phrase in seen if phrase not in page.inner_text("#explorer")] == []
+        assert [phrase for phrase in seen if phrase not in page.inner_text("#interactive-timeline")] == []
 
 
 def is_on_screen(page, selector):
@@ -296,8 +296,8 @@ def test_a_small_screen_shows_the_confirmation_and_the_details(browser, report):
     with visit(browser, f"{report.as_uri()}#from=2.5&to=7.5", **small) as page:
         settle(page)
         page.tap("#x-copy")
-        page.wait_for_selector("#explorer [role=status]:has-text('link')")
-        assert is_on_screen(page, "#explorer [role=status]:has-text('link')")
+        page.wait_for_selector("#interactive-timeline [role=status]:has-text('link')")
+        assert is_on_screen(page, "#interactive-timeline [role=status]:has-text('link')")
         page.touchscreen.tap(*spot(page, 0.325, 70))
         page.wait_for_selector("#x-panel h3")
         settle(page)
