@@ -2,4 +2,6 @@
 
 ``diagnosis.py`` is the entry. ``sources.py`` reads a history into the transactions of ``versions.py``, ``symptoms.py``
 finds what clients saw go wrong in them, and ``sentences.py`` and ``coincidences.py`` put that into words.
+
+An incident never changes a verdict. ``reports/words/leading.py`` chooses the one with which all reports begin.
 """

@@ -1,1 +1,1 @@
-"""The means of all HTML pages: their frame, their style, and the parts that several of them show."""
+"""The building blocks of all HTML pages: their frame, their style, and the parts that several of them show."""

@@ -1,1 +1,1 @@
-"""A run in numbers."""
+"""A run in numbers: the overview for its report, and the measures for ``compare`` and gates."""
