@@ -48,7 +48,7 @@ class BrokenRule(msgspec.Struct, frozen=True):
         recognised: the shipped finding with this cause.
         may_be_of_library: whether the run's client library, instead of TiKV, can have broken the rule.
         exceeds_assumptions: whether each breach followed a fault that TiKV does not promise to survive.
-        in_gaps: the breaches that may have a known cause, which a gap in the record hides.
+        in_gaps: the number of breaches for which a gap in the record may hide a known cause.
     """
 
     rule: str
@@ -67,7 +67,7 @@ class BrokenRule(msgspec.Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The rule and the cause: ``safe-ts (forgotten-lock)``. Findings with the same label are one."""
+        """The rule and the cause: ``safe-ts (forgotten-lock)``. Findings with the same label count as one."""
         return f"{self.rule} ({self.cause})" if self.cause else self.rule
 
     def doubts(self) -> list[str]:

@@ -30,7 +30,7 @@ class Incident(msgspec.Struct, frozen=True):
         keys: the keys or accounts concerned; of many, the first ones.
         ops: the operations concerned, numbered as ``Anomaly.ops``; of many, the first ones.
         anomalies: the names of the anomalies that belong to it.
-        proof: the positions of these anomalies in ``Results.anomalies()``; first those with one of ``ops``.
+        proof: the positions of these anomalies in ``Results.anomalies()``; anomalies with one of ``ops`` come first.
         count: how many operations the sentence counts; None if it only describes an anomaly.
         epoch: as in ``Anomaly``.
     """
@@ -82,8 +82,9 @@ class Verdict(msgspec.Struct):
     shortfall: bool | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
-        """Keep ``shortfall`` out of the JSON unless it says something."""
-        self.shortfall = (self.valid is not True and self.shortfall) or msgspec.UNSET
+        """Unset ``shortfall`` if it is false or the verdict is valid, so that the JSON omits it."""
+        if self.valid is True or not self.shortfall:
+            self.shortfall = msgspec.UNSET
 
 
 def worst(validities: Iterable[Validity]) -> Validity:

@@ -1,4 +1,4 @@
-"""Crowding: others took so much of the machine that a missed deadline proves nothing about the servers.
+"""Crowding, or resource contention: others took so much of the machine that a missed deadline blames no server.
 
 A run's own load is never crowding, so a cluster that keeps all its cores busy must still meet its deadlines.
 """
@@ -25,7 +25,7 @@ OFF: Final = "QUORUMQUAKE_NO_CROWDING_WATCH"
 _READ_S: Final = 1.0
 _SAMPLE_S: Final = 5.0
 _MARGIN_NS: Final = 10 * SECOND  # around a stall
-_OF_STALL: Final = 0.25  # the share of its time that must be crowded; a short burst excuses no long stall
+_CROWDED_SHARE: Final = 0.25  # the share of a stall that must be crowded; a short burst excuses no long stall
 _BUSY: Final = 0.1  # with less idle time, processes wait for the cores
 _FOREIGN: Final = 0.3
 _STOLEN: Final = 0.2
@@ -37,7 +37,7 @@ class Sample(msgspec.Struct, frozen=True, omit_defaults=True):
     """The machine during a few seconds.
 
     Attributes:
-        time: their end, on the clock of the history.
+        time: the end of these seconds, on the clock of the history.
         idle: the share of the time in which the run's cores were idle.
         foreign: the share in which they ran other programs.
         stolen: the share in which the hypervisor gave them to other machines.
@@ -99,14 +99,14 @@ def crowding_during(samples: Sequence[Sample], start_ns: int, end_ns: int) -> st
         if sample.time >= start_ns - _MARGIN_NS and sample.time - sample.seconds * SECOND <= end_ns + _MARGIN_NS
     ]
     crowded_s = sum(sample.seconds for sample in near if sample.crowding())
-    return crowding_in(near) if crowded_s >= _OF_STALL * sum(sample.seconds for sample in near) else ""
+    return crowding_in(near) if crowded_s >= _CROWDED_SHARE * sum(sample.seconds for sample in near) else ""
 
 
 @contextlib.contextmanager
 def watching_machine(add: Callable[[Sample], None], origin_ns: int = 0) -> Iterator[None]:
-    """Let a thread pass samples to ``add`` during the block. Their times count from this time of the wall clock.
+    """Let a thread pass samples to ``add`` during the block. Their times count from ``origin_ns`` (wall clock).
 
-    There are none while no container of this process is visible, as with a remote engine.
+    There are no samples while no container of this process is visible, as with a remote engine.
     """
     slot = current_slot()
     meter = LoadMeter(slot.cores, Path(slot.disk) if slot.disk else None)

@@ -141,7 +141,7 @@ class _Parser:
             if (section := self._section()) is None:
                 continue
             for path in (section.path, section.renamed_from):
-                # The later change has moved the lines of the earlier one. Git writes a change of type as two, though.
+                # The later change has moved the lines of the earlier one. But git splits a change of type in two.
                 if path in found and not found[path].is_deleted:
                     raise UsageError(f"the diff {self._name} changes {printable(path)} more than once: {_ADVICE}")
             found[section.path] = section
@@ -205,7 +205,9 @@ class _Parser:
         if not (header := _HUNK.match(self._peek())):
             raise self._refusal("a hunk must begin here, with a header such as `@@ -1,4 +1,5 @@`")
         old_left, new_left = int(header[1] or 1), int(header[3] or 1)
-        number = int(header[2]) + (not new_left)  # an empty side names the line before it
+        number = int(header[2])
+        if not new_left:  # a hunk without new lines names the line before the gap
+            number += 1
         if number < section.next_line:
             raise self._refusal("this hunk begins before the end of the previous one")
         self._at += 1
@@ -213,8 +215,8 @@ class _Parser:
         while old_left or new_left or self._peek().startswith("\\"):
             line = self._peek()
             mark = line[:1] or " "  # editors remove the space of an empty line
-            old_left -= mark in " -"
-            new_left -= mark in " +"
+            old_left -= 1 if mark in " -" else 0
+            new_left -= 1 if mark in " +" else 0
             if mark not in " +-\\" or min(old_left, new_left) < 0 or self._at >= len(self._lines):
                 raise self._refusal("the hunk does not have the lines that its header says")
             if mark == " " and (added or removed):
@@ -225,7 +227,7 @@ class _Parser:
             elif mark != "\\":
                 section.lines[number] = line[1:]
                 number += 1
-                added += mark == "+"
+                added += 1 if mark == "+" else 0
             self._at += 1
         if added or removed:
             section.edits.append(Edit(number - added, added, tuple(removed)))

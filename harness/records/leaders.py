@@ -14,7 +14,7 @@ EVERY_NS: Final = SECOND
 
 
 class LeaderChange(msgspec.Struct, frozen=True):
-    """A line of ``leaders.jsonl``: another node leads than one second before.
+    """A line of ``leaders.jsonl``: the leader differs from the one that was observed a second before.
 
     Attributes:
         time: when this was observed, in nanoseconds since the start of the run.

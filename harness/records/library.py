@@ -1,4 +1,4 @@
-"""What the harness notes about a client library behind a driver, as the clients and the checkers know it."""
+"""The mistakes of a client library behind a driver. The clients record them, and the checkers read them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ WRONG_RESULT: Final = "wrong-result"
 WRONG_WRITE: Final = "wrong-write"
 PROTOCOL_BREACH: Final = "protocol-breach"
 
-# Gaps in what the tap knows. They are no anomalies.
+# Gaps in what the tap, the client proxy, has seen. They are no anomalies.
 UNWATCHED: Final = "unwatched"
 TAP_FAILURE: Final = "relay-failure"  # as stored histories name it
 

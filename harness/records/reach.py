@@ -1,6 +1,6 @@
-"""What a run reached: how often the servers did the things in which their bugs hide.
+"""What a run reached: the counts of server events in which bugs often hide, such as splits and elections.
 
-docs/reference/reach.md explains each.
+docs/reference/reach.md explains each event.
 """
 
 from __future__ import annotations

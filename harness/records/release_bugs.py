@@ -64,10 +64,10 @@ def bug_list() -> BugList:
 
 
 class Build(NamedTuple):
-    """A program that was tested. What is not known of it is empty.
+    """A build of TiKV or PD that was tested. Unknown fields are empty.
 
     Attributes:
-        version: the version that it reports. A hotfix reports that of its release.
+        version: the version that it reports. A hotfix reports the version of its release.
         commits: the hashes that its processes report.
         tag: the tag of its image.
         is_published: whether that image is PingCAP's.
@@ -131,7 +131,7 @@ class KnownBug(msgspec.Struct, frozen=True):
 
 
 def known_bugs(builds: Sequence[Build]) -> list[KnownBug]:
-    """Return each bug that one of these builds has or may have; first the certain ones, and of those the gravest."""
+    """Return each bug that one of these builds has or may have. Certain bugs come first; see ``_rank``."""
     found: dict[tuple[str, str], KnownBug] = {}
     for bug in sorted((bug for build in builds for bug in _bugs_of(build)), key=_rank):
         found.setdefault((bug.link, bug.title), bug)
@@ -189,7 +189,10 @@ def _next_fix(build: Build, fixed_in: Sequence[str]) -> str:
 
 
 def _has_finding(build: Build, finding: ShippedFinding) -> bool:
-    """Return whether a release is as new as one in which an open finding began, or one of its line that showed it."""
+    """Return whether a build certainly has an open finding, given that it is not older than ``finding.since``.
+
+    It must be a release. Without ``since``, we must have seen the finding in this or an earlier patch of its line.
+    """
     seen = [release for release in finding.seen if _line(release) == _line(build.version)]
     follows_sighting = any(numbers_of(release) <= numbers_of(build.version) for release in seen)
     return build.is_release and (bool(finding.since) or follows_sighting)

@@ -29,7 +29,7 @@ class Reading(msgspec.Struct, frozen=True):
         format: the format of the file: ``Jepsen's EDN``.
         operations: the number of operations of clients.
         assumed: what the file does not say and was assumed, as phrases: ``initial value 0 assumed``.
-        needed: those of the reader's assumptions on which a valid verdict depends. They stand in its headline.
+        needed: the reader's assumptions on which a valid verdict depends. They stand in its headline.
         columns: how a spreadsheet was read, as a value of ``--columns``; empty for other formats.
     """
 
@@ -45,7 +45,7 @@ class AcceptedAnomaly(KnownAnomaly, frozen=True):
 
     Attributes:
         count: the number of anomalies that it describes. They do not fail the run, unless the entry has expired.
-        anomalies: the first of them. None if the entry has expired, because the checkers still report them.
+        anomalies: the first few of them. Empty if the entry has expired, because the checkers still report them.
     """
 
     count: int = 0
@@ -155,7 +155,7 @@ class Results(msgspec.Struct):
         return next((rule for rule in self.broken_rules() if rule.label == anomaly.rule), None)
 
     def advisories(self) -> list[Advisory]:
-        """Return the outcome of each advisory check. Two of them are stored in released fields of their own."""
+        """Return the outcome of each advisory check. Rules and leaks are stored in their own documented fields."""
         of_rules = [Advisory.of_rules(self.rules)] if self.rules else []
         return [*of_rules, *([self.leaks.advisory()] if self.leaks else []), *(self.advisory or ())]
 
@@ -164,7 +164,7 @@ class Results(msgspec.Struct):
         self.advisory = [*(self.advisory or ()), outcome]
 
     def take_advisories(self, other: Results) -> None:
-        """Replace the outcomes of the advisory checks by those in ``other``."""
+        """Copy the outcomes of all advisory checks from ``other``, replacing the present ones."""
         self.rules, self.leaks, self.advisory = other.rules, other.leaks, other.advisory
 
     def only_reported(self) -> list[Anomaly]:

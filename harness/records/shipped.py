@@ -18,7 +18,7 @@ from quorumquake.harness.system.version_numbers import Version, parse_version
 Component = Literal["TiKV", "PD", "client-go", "client-rust", "PostgreSQL"]
 # The gravest harm comes first. docs/findings.md explains each.
 Harm = Literal["lost write", "wrong read", "false failure", "outage", "crash", "failed call", "wrong timestamp"]
-Trials = Literal["runs", "programs"]  # the two sorts of rounds in a search
+Trials = Literal["runs", "programs"]  # the two kinds of trials in a search
 
 PAGE: Final = "docs/findings.md"
 _LIST: Final = Path(__file__).parents[2] / "checkers" / "shipped" / "findings.toml"
@@ -55,7 +55,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         section: the anchor of its row in docs/findings.md. Stored results link to the anchor, so it never changes.
         seen: the versions of the component on which we saw it; none if we have only read of it.
         harm: the worst harm that we saw; None if we have only read of the bug.
-        drawn_in: the rounds in which ``explore`` can meet it. Each sort needs a proof, or must leave its trigger out.
+        drawn_in: the rounds in which ``explore`` can meet it. Each kind needs a proof, or must leave its trigger out.
         not_drawn: why no round of ``explore`` reports it.
         servers: for a client library, the versions of TiKV with which we saw it.
         read: the releases in whose source we have read its cause, as a phrase.
@@ -100,7 +100,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return parse_version(version) is not None and self.is_expected_in(version)
 
     def is_expected_in(self, version: str) -> bool:
-        """Return whether the bug is no news in a version. If it has no fix, that holds for ``nightly`` too."""
+        """Return whether a version is expected to have the bug. Without a fix, that includes ``nightly``."""
         return not is_before(version, self.since) and (not self.fixed_in or is_before(version, self.fixed_in))
 
     def spares(self, version: str) -> bool:

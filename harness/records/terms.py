@@ -23,7 +23,7 @@ class Terms(msgspec.Struct, frozen=True, omit_defaults=True):
     advisory: dict[str, str] = {}
 
     def __or__(self, later: Terms) -> Terms:
-        """Return these terms, except where ``later`` has its own."""
+        """Merge two sets of terms. A field that ``later`` sets wins."""
         return Terms(
             later.models or self.models,
             self.known if later.known is None else later.known,
