@@ -1,4 +1,4 @@
-"""What ``bug-report`` prints: a paragraph for each report. This module also keeps their titles apart."""
+"""What ``bug-report`` prints: a paragraph for each report. It also gives each report a distinct title."""
 
 from __future__ import annotations
 

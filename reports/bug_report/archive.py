@@ -24,7 +24,7 @@ class PackedRun(NamedTuple):
 
 
 def pack_run(folder: Path, names: Sequence[str], limit: int = ARCHIVE_BYTES) -> PackedRun:
-    """Pack these files of a folder, the first ones first, into at most ``limit`` bytes."""
+    """Pack these files of a folder into at most ``limit`` bytes. Earlier names have priority."""
     content = io.BytesIO()
     sizes = {}
     with zipfile.ZipFile(content, "w", zipfile.ZIP_DEFLATED) as archive:

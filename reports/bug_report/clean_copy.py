@@ -31,9 +31,9 @@ from quorumquake.reports.shrink.result import SHRUNK
 SHRUNK_SCENARIO: Final = "shrunk.toml"
 
 # These options say how to get into the user's systems, so placeholders replace their values.
-_OF_ACCESS: Final = {name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)}
-_ACCESS_IN_SCENARIO: Final = re.compile(rf"^({'|'.join([*_OF_ACCESS, *TRACES])}) *=.*", re.MULTILINE)
-# What the description of a user's cluster keeps, and that of each of its stores.
+_PLACEHOLDERS: Final = {name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)}
+_ACCESS_IN_SCENARIO: Final = re.compile(rf"^({'|'.join([*_PLACEHOLDERS, *TRACES])}) *=.*", re.MULTILINE)
+# The fields that stay in the description of a user's cluster, and in the description of each store.
 _PUBLIC_FACTS: Final = ("kind", "client", "pd", "pd_version", "git_hashes", "nodes", "advertised", "stores")
 _PUBLIC_OF_STORE: Final = ("id", "address", "version")
 _LONGEST_LINE: Final = 16 << 20  # bytes
@@ -64,8 +64,8 @@ class CleanCopy:
     def fill(self, epochs: Sequence[int], records: Sequence[AnyRecord] = (), leading: Sequence[AnyRecord] = ()) -> None:
         """Copy the files. Of a long run, copy only these epochs, but the whole of each record.
 
-        ``records`` are those of the checks. The binary ones are large, so they come last, unless they are among
-        ``leading``, which show a finding.
+        ``records`` are the files of the checks. Binary records are large, so they come last, unless they are in
+        ``leading``, the records that show a finding.
         """
         source = self._source
         self._copy(self._clean_spec, source.spec)
@@ -90,7 +90,7 @@ class CleanCopy:
             self.left_out["data/"] = "the stores' files stay with the reporter"
 
     def fill_from_fuzz(self, finding: str) -> None:
-        """Copy the files of a folder of ``fuzz``: those of the finding in this subfolder, if any, and the logs."""
+        """Copy the logs of a folder of ``fuzz``, and the files in its subfolder ``finding`` unless that is empty."""
         source = self._source.path
         if finding:
             self._copy(self._clean_json, source / finding / "program.json")
@@ -145,7 +145,7 @@ class CleanCopy:
             out.write(msgspec.json.encode(self._public_entry(line)) + b"\n")
 
     def _public_entry(self, line: bytes) -> Any:
-        """Clean a line of a history, or one of a record such as that of the backups, whose entries are lists."""
+        """Clean a line of a history or of a record. Some records, such as ``backups.jsonl``, have lists as entries."""
         entry = msgspec.json.decode(line, type=dict[str, Any] | list[Any])
         if isinstance(entry, list):
             return self._public(entry)
@@ -155,7 +155,7 @@ class CleanCopy:
 
     def _clean_spec(self, path: Path, out: BinaryIO) -> None:
         content = public_spec(SPEC_FILE.load(path, Content))
-        placeholders = {RUN[name].field: word for name, word in _OF_ACCESS.items() if content.get(RUN[name].field)}
+        placeholders = {RUN[name].field: word for name, word in _PLACEHOLDERS.items() if content.get(RUN[name].field)}
         content |= placeholders | {"trace_url": "", "known": "", "out": RUN["out"].default, "workload_folder": ""}
         spec = RunSpec.of(content)
         of_scenario = command_text("run", "--scenario", SCENARIO, *spec.replay_options())
@@ -195,7 +195,7 @@ def _public_scenario(text: str) -> str:
     """Return a scenario with placeholders for the options of access, and without its link to traces."""
 
     def replace(line: re.Match[str]) -> str:
-        return f'{line[1]} = "{_OF_ACCESS[line[1]]}"' if line[1] in _OF_ACCESS else ""
+        return f'{line[1]} = "{_PLACEHOLDERS[line[1]]}"' if line[1] in _PLACEHOLDERS else ""
 
     return without_secrets(_ACCESS_IN_SCENARIO.sub(replace, text))
 

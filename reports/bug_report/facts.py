@@ -23,7 +23,7 @@ from quorumquake.reports.words.run_facts import applied_command, run_facts
 from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline
 
 _RULE_ONLY: Final = "The recorded messages between the stores break that rule. This proves no harm to a client."
-_KINDS: Final = 2  # of faults in a title, at most
+_KINDS_IN_TITLE: Final = 2  # with more kinds of faults, a title names none
 # The promises that the most common anomalies break.
 PROMISES: Final = {
     "stale-read": "A read returns the newest value that was committed before its timestamp.",
@@ -81,7 +81,11 @@ def _title(results: Results, anomaly: Anomaly) -> str:
     if anomaly.rule:
         return f"The messages between stores break the rule {anomaly.rule}"
     kinds = list(dict.fromkeys(fault.kind for fault in anomaly.faults or ()))
-    faults = f" under {'the faults' if kinds[1:] else 'the fault'} {listed(kinds)}" if 0 < len(kinds) <= _KINDS else ""
+    faults = (
+        f" under {'the faults' if kinds[1:] else 'the fault'} {listed(kinds)}"
+        if 0 < len(kinds) <= _KINDS_IN_TITLE
+        else ""
+    )
     return f"{title_start(anomaly.name, anomaly.about.place)} in the workload {results.workload}{faults}"
 
 

@@ -1,7 +1,7 @@
 """Writes the text of a bug report, with the sections of the project that gets it.
 
-All text from a run stands in fenced blocks. Only there does GitHub make no mention of ``@name`` and no link of ``#1``,
-which it does even after a backslash. Each block has a limit, and the limits add up to less than ``ISSUE_BYTES``.
+All text from a run stands in fenced blocks. Anywhere else, GitHub turns ``@name`` into a mention and ``#1`` into a
+link, even after a backslash. Each block has a limit, and the limits add up to less than ``ISSUE_BYTES``.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorumquake.reports.shrink.views import failure_rate_words, variant_words
 from quorumquake.reports.story.model import Step, Story, VersionTable
 from quorumquake.reports.terminal.text_table import table_lines
 
-ISSUE_BYTES: Final = 65_536  # GitHub counts characters, of which there are no more
+ISSUE_BYTES: Final = 65_536  # GitHub's limit is in characters, and a text has no more characters than bytes
 _SMALL: Final = 2_000  # bytes of a block
 _MEDIUM: Final = 4_000
 _LARGE: Final = 7_000
@@ -40,10 +40,10 @@ class IssueFacts(NamedTuple):
 
     Attributes:
         machine: the operating system and the CPU.
-        settings: those of the servers that differ from the defaults.
+        settings: the servers' settings that differ from the defaults.
         verdict: the headline, and the anomalies.
         hides_cluster: whether the details of a user's cluster were removed.
-        program: the steps of the program, if the report is about one of ``fuzz``.
+        program: the steps of the program, if the report is about a program of ``fuzz``.
         broken: the broken rules of the run.
         title: a title for the issue.
         known: a sentence on each known bug that the finding matches or resembles.
@@ -128,7 +128,7 @@ def _reproduction(facts: IssueFacts) -> list[str]:
 
 
 def _short_scenario(facts: IssueFacts) -> str:
-    """Return the shrunk scenario, or else that of the command, if a block has room for all of it."""
+    """Return the shrunk scenario, or else the run's scenario, if a block has room for all of it."""
     scenarios = {"The shrunk scenario": facts.shrunk.scenario if facts.shrunk else "", "The scenario": facts.scenario}
     for title, text in scenarios.items():
         lines = text.splitlines()

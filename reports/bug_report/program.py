@@ -28,11 +28,11 @@ from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import setting_of, step_table
 from quorumquake.reports.words.verdicts import describe_anomaly
 
-_OF_ACCESS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
+_PLACEHOLDERS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
 
 
 def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_cluster: bool) -> IssueFacts:
-    """Return the facts on a finding, or on the crashes that no program explains if it is None."""
+    """Return the facts on a finding. If ``finding`` is None, they are about the crashes that no program explains."""
     try:
         servers = msgspec.convert(result.servers, Servers)
     except msgspec.ValidationError:
@@ -77,7 +77,7 @@ def program_anomaly(finding: FuzzFinding | None) -> Anomaly:
 
 def _public_options(words: list[str]) -> list[str]:
     """Return the options of a cluster with placeholders for the paths of certificates."""
-    return without_secrets([_OF_ACCESS.get(before, word) for before, word in zip(["", *words], words, strict=False)])
+    return without_secrets([_PLACEHOLDERS.get(before, word) for before, word in zip(["", *words], words, strict=False)])
 
 
 def _program_lines(finding: FuzzFinding, *, hides_cluster: bool) -> list[str]:
@@ -97,11 +97,13 @@ def _program_lines(finding: FuzzFinding, *, hides_cluster: bool) -> list[str]:
 
 def _request_lines(label: str, who: str, request: str, answer: str, other: str = SAME) -> list[str]:
     lines = [f"{label:>3} {who:<6} {request}", f"{'':10} -> {answer}" if answer else ""]
-    return [line for line in (*lines, f"{'':10} -> with --against: {other}" * (other not in (SAME, ""))) if line]
+    if other not in (SAME, ""):
+        lines.append(f"{'':10} -> with --against: {other}")
+    return [line for line in lines if line]
 
 
 def program_tracker(result: FuzzResult, finding: FuzzFinding | None) -> Tracker:
-    """Return where the report on a finding belongs, or that on the crashes without a program if it is None."""
+    """Return the tracker for a finding. If ``finding`` is None, return it for the crashes that no program explains."""
     if finding is None or finding.anomaly == CRASH:
         crashes = result.all_crashes()
         return server_tracker(crashes[0].facts.node.removesuffix(OF_OTHER), {}) if crashes else TIKV

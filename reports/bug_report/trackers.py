@@ -49,8 +49,8 @@ class Tracker(NamedTuple):
     Attributes:
         project: its name.
         repository: its repository on GitHub; empty if we do not know it.
-        headings: those of its issues.
-        doubt: what else may be to blame, if the run does not decide that.
+        headings: the headings of its issue template.
+        doubt: what else may be to blame, if the run leaves the blame open.
     """
 
     project: str
@@ -73,10 +73,10 @@ PD: Final = Tracker("PD", "tikv/pd", PD_HEADINGS)
 def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Mapping[str, Any]) -> Tracker:
     """Return the tracker for one anomaly of ``results``.
 
-    ``library`` is the name of the run's client library, and ``description`` is that of its cluster.
+    ``library`` is the name of the run's client library, and ``description`` describes the run's cluster.
     """
     broken = results.broken_rule_of(anomaly)
-    if failing_option(anomaly.name):  # these may be in no verdict
+    if failing_option(anomaly.name):  # an advisory finding may be in no verdict
         return TIKV._replace(doubt="the client library") if broken and broken.may_be_of_library else TIKV
     verdict = next(verdict for verdict in results.verdicts if anomaly in verdict.anomalies)
     if verdict.checker == SERVERS:

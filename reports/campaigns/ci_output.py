@@ -27,7 +27,7 @@ from quorumquake.reports.terminal.console import table_row, text_cell
 from quorumquake.reports.words.known import known_labels
 
 _TEXT: Final = 1_000  # characters of an explanation
-_ANNOTATIONS: Final = 10  # GitHub shows no more of a step
+_ANNOTATIONS: Final = 10  # GitHub shows at most this many annotations for one step
 _WORST: Final = ("anomaly", "broken limit", "failed", "unknown", "interrupted")  # the worst first
 
 
@@ -149,7 +149,7 @@ def _row(*texts: str) -> str:
 
 
 def _annotate(level: str, title: str, text: str) -> None:
-    """Print a command for GitHub, which ``say`` would turn into text."""
+    """Print an annotation as a workflow command of GitHub. ``say`` would escape such a command."""
     title = _escape(printable(title, _TEXT)).replace(":", "%3A").replace(",", "%2C")
     print(f"::{level} title={title}::{_escape(text)}", file=sys.stderr, flush=True)  # noqa: T201
 

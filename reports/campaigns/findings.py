@@ -1,4 +1,4 @@
-"""The list of findings that each search shows: first lines on the terminal, tests for JUnit, and a page."""
+"""The list of findings that each search prints, on its first screen and with ``--details``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LINES: Final = 2  # of a finding
 
 
 def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
-    """Add a sentence for each finding, new ones first, and a line that names the known bug which it is like."""
+    """Add a sentence for each finding, new ones first, and a line on the known bug that it resembles."""
     for listed in new_first(findings):
         for number, line in enumerate(_lines(listed.sentence, listed.extent, _LINES)):
             page.verbatim("" if number else listed.status, line)
@@ -32,7 +32,8 @@ def add_finding_notices(screen: FirstScreen, findings: Sequence[ListedFinding]) 
         if not listed.is_accepted:
             like = f"; {listed.finding.recognised.brief}" if listed.finding.recognised else ""
             reported = ", only reported" if listed.finding.only_reported else ""
-            most = _LINES + bool(like and listed.status == "new")  # a resemblance must not crowd out what is new
+            # The name of a similar known bug must not displace the description of a new finding.
+            most = _LINES + 1 if like and listed.status == "new" else _LINES
             for number, line in enumerate(_lines(listed.sentence, f"{listed.extent}{reported}{like}", most)):
                 screen.notice("" if number else listed.status, line, 1)
 
@@ -60,7 +61,7 @@ def add_leading_finding(screen: FirstScreen, findings: Sequence[ListedFinding], 
 
 
 def add_known_notices(screen: FirstScreen, entries: Sequence[KnownEntry], trial: str = "") -> None:
-    """Add one line for each accepted bug that showed, and for each entry that needs attention.
+    """Add one line for each accepted bug that occurred, and for each entry that needs attention.
 
     ``trial`` is the noun for one trial of a campaign, such as ``round``; empty for one run.
     """

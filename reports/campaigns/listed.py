@@ -19,7 +19,7 @@ from quorumquake.harness.core.verdict import Anomaly
 
 _STATUSES: Final = ("new", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
 _PLACE: Final = re.compile(r"(.*) \[location=(?:.*/)?(.*)\]")
-_PLAIN_START: Final = re.compile(r"[A-Z][a-z]* ")  # no name such as RawGet
+_PLAIN_START: Final = re.compile(r"[A-Z][a-z]* ")  # an ordinary first word, unlike a name such as RawGet
 _OF_PROGRAM: Final = re.compile(r"\S+ in \S+ by (?P<blamed>[^,\[]+)(?:, partly shrunk)? \[[^\[]*\]")
 
 
@@ -104,5 +104,5 @@ def list_order(findings: Sequence[ListedFinding]) -> list[int]:
 
 
 def new_first(findings: Sequence[ListedFinding]) -> list[ListedFinding]:
-    """Sort findings as ``list_order`` does."""
+    """Return the findings in the order of ``list_order``, which puts the new ones first."""
     return [findings[at] for at in list_order(findings)]

@@ -141,7 +141,7 @@ def reported_phrase(finding: Finding) -> str:
 
 
 def warnings_in(outcomes: Iterable[RunOutcome]) -> list[RunWarning]:
-    """Return the warnings of these runs, each with its number of runs. Those that differ only in numbers are one."""
+    """Return the warnings of these runs, each with its number of runs. Merge warnings that differ only in numbers."""
     groups: dict[tuple[str, str], dict[int, str]] = {}
     for run, outcome in enumerate(outcomes):
         for warning in shown_warnings(outcome):
@@ -167,7 +167,7 @@ def bugs_lines(outcomes: Iterable[RunOutcome]) -> list[str]:
 
 
 def effort_facts(outcomes: Iterable[RunOutcome]) -> dict[str, str]:
-    """Return by name which versions these runs have tested, how many operations succeeded, and the worst service."""
+    """Return the tested versions, the number of successful operations and the worst availability, by their labels."""
     efforts = [outcome.effort for outcome in outcomes if outcome.effort]
     if not efforts:
         return {}

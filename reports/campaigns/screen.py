@@ -1,4 +1,4 @@
-"""The first screen of many runs, such as those of ``--seeds`` or of a gate."""
+"""The first screen of a command with many runs, such as ``run --seeds`` or ``gate``."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from quorumquake.reports.words.release_bugs import KNOWN_BUGS
 def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str, index: Path | None = None) -> str:
     """Return the outcome of many runs in short.
 
-    ``tested`` names their workloads and their cluster. ``index`` is the folder to index, by default that of the runs.
+    ``tested`` names their workloads and their cluster. ``index`` is the folder to index, by default the runs' parent.
     """
     screen = FirstScreen(outcomes_headline(outcomes), code)
     bad = {

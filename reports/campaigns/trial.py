@@ -64,24 +64,24 @@ class RunOutcome(msgspec.Struct):
         headline: the verdict in one line.
         summary: the reasons in a sentence or two.
         faults: how many faults of each kind were verified.
-        measures: what ``reports.statistics.measure`` returns.
+        measures: what ``reports.statistics.measures.measure`` returns.
         took_s: how long the run took, in real seconds.
         broken_limits: the limits of a gate that a valid run has broken, each in a sentence.
         known: the entries of ``--known``, with the anomalies of this run that they describe.
         assumed: what a valid verdict assumes or leaves unchecked. The headline names it, too.
         info_errors: how many operations of unknown outcome ended with each error.
         reach: what the servers did during the run.
-        missing: only if this is no run, but the verdict on what a gate requires: what its runs did not reach.
+        missing: what a gate requires and its runs did not reach. Set only in the extra outcome for these requirements.
         left_out: the nemeses of ``all`` for which the run had no time.
         findings: why it is not valid.
         states: how often a run in memory reached each of ``cluster.sim.states.STATES``.
         reported: the broken rules that do not count for the verdict.
         warnings: whatever else qualifies the verdict.
         effort: how hard the run has tested; unset if the trial has no run folder.
-        drill: only if this is no run, but the verdict on the runs of a drill: its table and its limits.
+        drill: the table and the limits of a drill. Set only in the extra outcome that judges all runs of the drill.
         crowding: as in ``Results``.
         only_fell_short: set if a trial of a search is unknown, but saw nothing wrong.
-        dropped: only if this is no run, but the verdict on a gate's budget: the names of the runs that it dropped.
+        dropped: the names of the runs that a gate's budget dropped. Set only in the extra outcome for the budget.
     """
 
     code: ExitCode

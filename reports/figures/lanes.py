@@ -1,5 +1,6 @@
 """Draws what each process did around one moment: a lane for each process, a bar for each operation.
 
+This static picture replaces the interactive timeline in print, and in a browser without scripts.
 The outcome shows in the form of a bar as well as in its colour: ok is filled, fail is hollow, info is dashed.
 """
 
@@ -25,11 +26,11 @@ from quorumquake.reports.words.operations import OpView
 _WIDTH: Final = 1040.0
 _LEFT, _RIGHT, _TOP = 92.0, 1028.0, 14.0  # edges of the lanes
 _LANE, _LANE_NAMED = 20.0, 38.0  # heights of a lane, without and with names above its bars
-_LANES, _BARS = 20, 900  # that are drawn at most
+_LANES, _BARS = 20, 900  # the most lanes and bars in one picture
 
 
 class DrawnWindow(msgspec.Struct, frozen=True):
-    """The part of a history that is drawn. ``times`` has the time of each entry in ns; unless ``timed``, its place.
+    """The part of a history that is drawn. ``times`` has each entry's time in ns, or its position unless ``timed``.
 
     ``marked`` has the name, the start and the end of an anomaly without operations, which gets a lane of its own.
     """

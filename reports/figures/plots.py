@@ -76,11 +76,11 @@ _BUCKETS: Final = 160  # of a curve
 _SAMPLE: Final = 1_500  # points for ok operations
 _MARKS: Final = 250  # points for failed ones, and for indeterminate ones
 _TOTALS: Final = 400  # points for right totals, and for wrong ones
-_GROUPS: Final = 12  # whose leaders are drawn
+_GROUPS: Final = 12  # the most Raft groups whose leaders are drawn
 _TERMS: Final = 400  # of one group
 _CHARACTER, _PADDING = 0.0085, 0.012  # widths of a name in a bar, as shares of the axes
 
-# What matplotlib's file has beside the picture, and what would clash with the page or with another figure.
+# The parts of matplotlib's SVG that are no part of the picture, or that would clash with the page or another figure.
 _PROLOGUE: Final = re.compile(r"\A.*?(?=<svg)", re.DOTALL)
 _LEFTOVERS: Final = re.compile(r"<metadata>.*?</metadata>|<style [^>]*>.*?</style>|<!--.*?-->", re.DOTALL)
 _SIZE: Final = re.compile(r'<svg [^>]*?viewBox="([^"]*)"[^>]*>', re.DOTALL)
@@ -97,7 +97,7 @@ def figure_of(
 ) -> Markup:
     """Return a figure as an ``svg`` element that scales with its place. ``name`` must be unique on the page.
 
-    ``title`` is for those who cannot see it. ``draw`` takes the axes from the top; ``heights`` are theirs, in inches.
+    ``title`` is for screen readers. ``draw`` gets the axes from top to bottom; ``heights`` are their heights in inches.
     """
     if os.environ.get(NO_FIGURES):
         return Markup("<p>This figure is left out, because {} was set.</p>").format(NO_FIGURES)
@@ -121,7 +121,7 @@ def figure_of(
         figure.savefig(sink, format="svg", metadata=nothing, transparent=True)
     text = _LEFTOVERS.sub("", _PROLOGUE.sub("", sink.getvalue()))
     text = _SIZE.sub(rf'<svg class="figure" role="img" viewBox="\1"><title>{title}</title>', text, count=1)
-    text = _TAG.sub(lambda tag: _fit_into_page(tag[0], name), text)  # between the tags are the names of users
+    text = _TAG.sub(lambda tag: _fit_into_page(tag[0], name), text)  # the text between tags may be user input
     return Markup(re.sub(r"\s*\n\s*", " ", text).strip())  # noqa: S704 (matplotlib escapes its texts)
 
 
@@ -135,7 +135,7 @@ def _fit_into_page(tag: str, name: str) -> str:
 def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int, begin: int = 0) -> Markup:
     """Return an SVG figure of the faults, and of the latency and throughput of the operations in ``done``.
 
-    ``done`` comes from ``statistics.completed``. The time axis runs from ``begin`` to ``end``, in ns.
+    ``done`` comes from ``statistics.overview.completed``. The time axis runs from ``begin`` to ``end``, in ns.
     """
     kinds = by_kind(faults)
 

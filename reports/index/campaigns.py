@@ -1,4 +1,4 @@
-"""The rows of drills, searches and gates in an index. Their verdicts can be worse than those of all their runs."""
+"""The rows of drills, searches and gates in an index. Each can have a worse verdict than all of its runs."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def fuzz_row(result: FuzzResult) -> IndexRow:
 
 
 def apply_gates(base: Path, rows: Mapping[Path, IndexRow]) -> Iterator[IndexRow]:
-    """Give the rows, by their folders, the verdicts of their gates. Yield a row for each gate below ``base``."""
+    """Apply each gate's verdicts to ``rows``, whose keys are folders. Yield a row for each gate below ``base``."""
     by_place = {os.path.realpath(folder): row for folder, row in rows.items()}
     below = list(gates_below(base))
     for file in (*below, *gates_above(base)):
@@ -75,7 +75,7 @@ def _place_of(entry: GateEntry, file: Path) -> str:
 
 
 def _apply_entry(entry: GateEntry, row: IndexRow | None) -> IndexRow:
-    """Let a run that is valid by itself take the verdict of its gate. Return the entry as a reason of the gate."""
+    """Give the row of a valid run the verdict of the gate's entry. Return the entry as a row for ``reasons``."""
     verdict = entry.verdict if entry.verdict in VERDICTS else "unknown"
     sentences = dict.fromkeys(text.rstrip(".") for text in (entry.headline, entry.summary) if text)
     sentence = " ".join(f"{upper_first(printable(text, TEXT))}." for text in sentences)

@@ -43,7 +43,7 @@ def find_runs(folder: Path) -> Iterator[RunFolder]:
 
 
 def folders_with(folder: Path, *names: str) -> list[Path]:
-    """Find the folders at any depth, outside those of runs, that have a file with one of these names."""
+    """Find the folders at any depth, outside run folders, that have a file with one of these names."""
     return [place for place, files in _walk(folder) if set(names).intersection(files) and not _is_run(place, files)]
 
 
@@ -71,7 +71,7 @@ def _is_run(place: Path, files: list[str]) -> bool:
 def write_index(folder: Path, runs: Sequence[RunFolder], campaigns: Mapping[Path, IndexRow] | None = None) -> Path:
     """Write ``index.html`` into ``folder`` and return its path. It reads no history, and changes no run.
 
-    ``campaigns`` has the rows of drills and searches by their folders. Their verdicts take code from a higher layer.
+    ``campaigns`` has the rows of drills and searches by their folders. Only a higher layer can judge them.
 
     Raises:
         UsageError: another program has written a file of this name.
@@ -112,7 +112,7 @@ def _stored_fuzz_row(folder: Path) -> IndexRow:
 
 
 def _worst_first(found: Sequence[IndexRow]) -> list[IndexRow]:
-    """Sort by verdict. Within a verdict, a whole comes before its runs, and then the graver row."""
+    """Sort by verdict. Within a verdict, put permitted losses first, then campaigns, then the graver rows."""
     rows = sorted(found, key=lambda row: row.name)
     rows.sort(key=lambda row: row.gravity, reverse=True)
     rows.sort(key=lambda row: (VERDICTS.index(row.verdict), not row.has_loss, list(_KINDS).index(row.kind)))
@@ -152,15 +152,15 @@ def _is_trial(row: IndexRow) -> bool:
 
 
 def _headline(rows: Sequence[IndexRow]) -> tuple[str, ExitCode]:
-    """Return a headline and a colour that are no better than the worst row. The rows have the worst first."""
+    """Return a headline and a colour that are no better than the worst row. ``rows`` must be sorted, worst first."""
     trials = [row for row in rows if _is_trial(row) and not row.is_forgiven]
     verdicts, runs = Counter(row.verdict for row in trials), count(len(trials), "run")
-    wholes = Counter(
+    bad_campaigns = Counter(
         (row.kind, _RED.get(row.verdict, "without a valid result"))
         for row in rows
         if not _is_trial(row) and row.verdict != "valid"
     )
-    bad = listed([f"{count(number, kind, _KINDS[kind])} {words}" for (kind, words), number in wholes.items()])
+    bad = listed([f"{count(number, kind, _KINDS[kind])} {words}" for (kind, words), number in bad_campaigns.items()])
     is_red = any(row.verdict in _RED for row in rows)
     remarks = losses_words(sum(row.has_loss for row in trials))
     if forgiven := sum(row.is_forgiven for row in rows):

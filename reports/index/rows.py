@@ -1,4 +1,4 @@
-"""The rows of an index, and that of a run."""
+"""The type of an index's rows, and the row of a run."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class IndexRow(msgspec.Struct):
     """A run, a drill, a search or a gate in the index.
 
     Attributes:
-        name: the path of its folder, from that of the index.
+        name: the path of its folder, relative to the folder of the index.
         link: the address of its report; empty if it has none.
         verdict: one of ``VERDICTS``.
         sentence: what happened.

@@ -1,4 +1,4 @@
-"""Links each known bug in a page's text: to its upstream report, or else to our own, which the page then includes."""
+"""Links each known bug in a page's text: to its upstream report, or else to our own report within the page."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def recognitions_in(results: Results) -> list[Recognition]:
 
 
 def own_reports(bugs: Iterable[Recognition | None]) -> list[OwnReport]:
-    """Return our pages on those of these bugs that have no upstream report, each once."""
+    """Return our own page for each of these bugs that has no upstream report, without duplicates."""
     wanted = {bug.id: bug for bug in bugs if bug and bug.link.startswith(f"{PAGE}#")}
     files = sorted(_FINDINGS.glob("*.md")) if wanted else []  # an id from a file is never used as a path
     return [

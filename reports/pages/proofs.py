@@ -74,7 +74,7 @@ def show_anomalies(history: History, results: Results, logs: LogWindows, traces:
 
 
 def anchor_of(anomaly: str) -> str:
-    """Return where a report has the first anomaly of this name. That of its headline is at the top, without one."""
+    """Return the anchor of the first anomaly of this name. The headline's anomaly is at the top, and has no anchor."""
     return f"anomaly-{quote(anomaly, safe='', errors='replace')}"
 
 

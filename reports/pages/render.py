@@ -20,7 +20,7 @@ from quorumquake.reports.words.advisory import title_of
 from quorumquake.reports.words.models import CLAIMS
 
 BRIEF: Final = 220  # characters of a value in a table
-_TEMPLATES: Final = Path(__file__).parents[1]  # each lies in the folder of its page
+_TEMPLATES: Final = Path(__file__).parents[1]  # reports/; each template lies in the folder of its page
 _TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
 _TEXT: Final = 4_000  # characters of any other value
 
@@ -33,7 +33,7 @@ def render_page(template: str, title: str, code: ExitCode, **values: Any) -> str
 
 @functools.cache
 def jinja_environment() -> jinja2.Environment:
-    """Return what loads the templates, with the filters and functions that they may use."""
+    """Return Jinja's environment, with the filters and functions that templates may use."""
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(_TEMPLATES),
         autoescape=True,

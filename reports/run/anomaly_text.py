@@ -30,10 +30,10 @@ from quorumquake.reports.words.verdicts import (
 
 LONGEST_TEXT: Final = 4_000  # characters of an explanation
 LONGEST_NOTE: Final = 600  # characters of a warning or a checker's note
-_INCIDENTS: Final = 4  # that are listed after the first one
+_INCIDENTS: Final = 4  # the most incidents that are listed after the leading one
 _EDGES: Final = 8  # of a cycle that are shown
 _PLACES: Final = 4  # anomalies of one name whose operations are listed
-_PARTIES: Final = 8  # operations of one anomaly that are listed
+_LISTED_OPS: Final = 8  # operations of one anomaly that are listed
 
 
 def add_story(page: Page, story: Story | None) -> None:
@@ -77,8 +77,8 @@ def add_anomalies(page: Page, results: Results, elsewhere: str, *, has_story: bo
 
 
 def _place(anomaly: Anomaly) -> str:
-    ops = " ".join(map(str, anomaly.ops[:_PARTIES]))
-    if len(anomaly.ops) > _PARTIES:
+    ops = " ".join(map(str, anomaly.ops[:_LISTED_OPS]))
+    if len(anomaly.ops) > _LISTED_OPS:
         ops += " ..."
     return f"{ops} in epoch {anomaly.epoch}" if isinstance(anomaly.epoch, int) else ops
 

@@ -138,7 +138,7 @@ def _add_reach(page: Page, results: Results) -> None:
 
 
 def _add_advisories(page: Page, results: Results) -> None:
-    """Add what each advisory check has judged, and its findings that stand nowhere else on the page."""
+    """Add what each advisory check has judged, and its findings that the page does not show elsewhere."""
     reported = results.only_reported()
     for advisory in results.advisories():
         page.entry(advisory.check, advisory.totals)
@@ -250,7 +250,7 @@ def _add_availability(page: Page, results: Results, seen: Overview, leaders: Seq
 
 
 def _add_exits(page: Page, results: Results) -> None:
-    """Add the servers that ended by themselves, equal failures once; if they did not recover, with the cause."""
+    """Add each group of equal unexpected exits of servers, with lines of the log if the server did not recover."""
     for equal in equal_failures(exits_in(results)):
         lines = [] if equal[0].recovered else equal[0].evidence
         page.entry("server", f"{printable(describe_equal(equal), LONGEST_NOTE)}{'. The log:' if lines else ''}")

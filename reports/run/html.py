@@ -150,7 +150,7 @@ def render_report(
 
     ``spec`` is the content of ``spec.json``, if there is one. ``facts`` are for the header, see ``run_facts``.
     ``sections`` are what the features of the run add. ``folder`` has the evidence of the run. ``page`` is where the
-    report will be, unless that is the usual place in this folder.
+    report will be, if it is not ``report.html`` in this folder.
     """
     spec = spec or {}
     results = with_leading_first(results)
@@ -290,7 +290,7 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_l
         text = "TiKV does not promise to survive all of these faults. An anomaly is expected here and shows no defect."
         notes.append(("The faults exceeded the system's assumptions.", text))
     if bug := BUGS.get(str(spec.get("bug"))):
-        is_bank = results.workload == "bank"  # for which the names were fixed
+        is_bank = results.workload == "bank"  # ``bug.expects`` names only the anomalies of the bank
         names = [anomaly.name for anomaly in (*results.anomalies(), *results.accepted())]
         found = [name for name in names if name in bug.expects or not is_bank]
         missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"

@@ -28,7 +28,7 @@ class _Described(msgspec.Struct):
 
 
 class ReadsSection(msgspec.Struct):
-    """The part of the report about reads. Each table has its heads and its rows; that of the zones may have none."""
+    """The part of the report about reads. Each table is (headings, rows); ``zones`` may have no rows."""
 
     words: str
     reads: tuple[tuple[str, ...], list[list[str]]]
@@ -76,7 +76,7 @@ def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | No
     answers = sum(reads.stores.values())
     shares = [reads.served_as.get(way, 0) + reads.served_as.get(SAFE_TS, 0)]
     shares += [] if near is None else [sum(reads.stores.get(store, 0) for store in near if store is not None)]
-    median = min(round(quantile(reads.stalenesses, 0.5)), reads.worst_staleness)  # that of a long run may be rounded up
+    median = min(round(quantile(reads.stalenesses, 0.5)), reads.worst_staleness)  # a long run may round the median up
     return [
         way,
         f"{sum(reads.latencies.values()):,}",

@@ -99,7 +99,7 @@ def run_screen(
 
 
 def _add_incident(screen: FirstScreen, results: Results, story: Story | None) -> None:
-    """Add what the headline does not say of the leading incident: by the story if there is one."""
+    """Add the details of the leading incident that the headline omits. Take them from the story if there is one."""
     incident, anomaly = leading(results).incident, leading_anomaly(results)
     if story and leads(story, results):
         entries = {name: text for name, text in story_entries(story) if name}

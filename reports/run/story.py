@@ -48,8 +48,8 @@ from quorumquake.reports.words.verdicts import describe_anomaly, exits_in, leadi
 _BEFORE_NS: Final = 5 * SECOND  # how long before the first transaction a fault may count
 _TABLES: Final = 2
 _EVENTS: Final = 60
-_ELECTIONS: Final = 3  # that the short version shows
-_LINES: Final = 40  # with the timestamps or the key, and as many of the regions
+_ELECTIONS: Final = 3  # the most elections in the short form of a story
+_LINES: Final = 40  # log lines that name the timestamps or the key; the same limit for lines on the regions
 
 
 def build_story(folder: RunFolder | None, results: Results, history: History) -> Story | None:
@@ -77,7 +77,7 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
 
 
 def _add_disasters(story: Story, anomaly: Anomaly, history: History) -> None:
-    """Name a disaster before all other faults of the anomalies that it leads to."""
+    """Put the disasters that led to the anomaly first among the story's faults."""
     first = [
         StoryFault(disaster.kind, fault_sentence(disaster))
         for disaster in disasters_behind(anomaly, faults_of(history))

@@ -20,7 +20,7 @@ _MOST: Final = 500_000  # changes that are read
 
 
 class Term(msgspec.Struct, frozen=True):
-    """The time, in ns, from when a node was first seen to lead until it was first seen not to; None: until the end."""
+    """The period in which a node was observed as leader, in ns. ``end`` is None if it led until the end of the run."""
 
     node: str
     begin: int
@@ -28,7 +28,7 @@ class Term(msgspec.Struct, frozen=True):
 
 
 class LeaderMove(msgspec.Struct, frozen=True):
-    """The end of a term and the begin of the next one.
+    """A change of the leader: the end of one term and the start of the next.
 
     Attributes:
         group: ``pd`` or ``region ID``.
@@ -36,7 +36,7 @@ class LeaderMove(msgspec.Struct, frozen=True):
         target: the next leader; None if there was none until the end.
         at: when the next leader was first seen, or, without one, when the former had gone; in ns.
         without_leader: how long no leader was seen, in ns; None: until the end.
-        faults: those in force at any time from a second before the end of the former term.
+        faults: the faults in force at any time from a second before the end of the former term.
     """
 
     group: str

@@ -35,13 +35,13 @@ _SEARCHED: Final = 8 << 20  # bytes of one log in which words are searched
 _MATCHES: Final = 1_000  # lines of one log for one word
 _CHARACTERS: Final = 1_000_000  # of all lines in the text of a report; the timeline has its own
 _WINDOWS: Final = 4  # around the operations of one anomaly
-_LONGEST_NS: Final = 10 * SECOND  # of an operation, as far as lines around it are shown
+_LONGEST_NS: Final = 10 * SECOND  # of a longer operation, only the start gets log lines
 
 _TIME: Final = re.compile(rb"(\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?([Zz]|[+-]\d\d:\d\d)(?: |\r?\n|\Z)")
 
 
 class LogLine(msgspec.Struct, frozen=True):
-    """A line without its time, which counts in ns since the start of the run."""
+    """A line of a log. ``time`` is in ns since the start of the run, and ``text`` lacks the timestamp."""
 
     time: int
     text: str
@@ -85,7 +85,7 @@ class NodeLogs:
     def around(self, begin: int, moment: int, end: int, limit: int = LINES) -> list[NodeLines]:
         """Return the lines of each node from ``begin`` to ``end``, in ns since the start of the run.
 
-        If there are more than ``limit``, those closest to ``moment`` are chosen, more of them after it than before it.
+        If there are more than ``limit``, keep the lines closest to ``moment``, and prefer later to earlier ones.
         """
         found: list[NodeLines] = []
         begin, moment, end = (time + self._epoch_ns for time in (begin, moment, end))
@@ -192,7 +192,7 @@ def _next(file: BinaryIO, place: int) -> tuple[int, int, int] | None:
 def _lines(file: BinaryIO, start: int, stop: int, until: int) -> list[tuple[int, str]]:
     """Return (time, text) of the log lines between the byte offsets ``start`` and ``stop``, up to the time ``until``.
 
-    Times are in ns since 1970. A line without a timestamp gets that of the line before.
+    Times are in ns since 1970. A line without a timestamp gets the time of the previous line.
     """
     file.seek(start)
     found: list[tuple[int, str]] = []
@@ -236,7 +236,7 @@ class LogWindows:
         self.full = False
 
     def of_fault(self, fault: InjectedFault) -> list[LogWindow]:
-        """Return the lines around the start and around the end of a fault, those of its targets first."""
+        """Return the lines around the start and the end of a fault, beginning with the targets' logs."""
         begin, end = fault.start_ns, fault.end_ns
         if not fault.lasting or not fault.healed:
             spans = [(begin, begin, f"around {instant(begin)}")]

@@ -24,7 +24,7 @@ BACKUP_LAG: Final = "backup-lag"
 
 
 def measure(history: History, seen: Overview) -> dict[str, float]:
-    """Return the numbers that releases are compared by, in seconds; those that the run does not have are left out.
+    """Return the measures by which releases are compared, with times in seconds. Omit any that the run lacks.
 
     - ``p50``, ``p95`` and ``p99``: latency of the successful operations.
     - ``throughput``: successful operations in a second.
@@ -70,6 +70,8 @@ def recoveries(seen: Overview) -> dict[str, float]:
     found: dict[str, float] = {}
     for fault in seen.faults:
         if fault.recovery and (fault.recovery.failed or fault.recovery.last_ns):
-            took_ns = seen.duration_ns - fault.end_ns if fault.recovery.failed else fault.recovery.last_ns or 0
+            took_ns = fault.recovery.last_ns or 0
+            if fault.recovery.failed:
+                took_ns = seen.duration_ns - fault.end_ns
             found[fault.kind] = max(found.get(fault.kind, 0.0), took_ns / SECOND)
     return found

@@ -41,10 +41,10 @@ class Overview(msgspec.Struct):
         ok, fail, info: client operations by outcome; ``info`` includes those that never completed.
         duration_ns: time of the last entry.
         faults: in the order of their start.
-        steps: those of a rolling upgrade, likewise. Each lasts until its node serves.
+        steps: the steps of a rolling upgrade, in the same order. Each lasts until its node serves.
         served_share: the share of the time without outages, see ``checkers.run.stats``; None if no time passed.
         longest_outage: None if no time passed.
-        outages: those longer than ``NOTABLE_NS``, in order.
+        outages: the outages longer than ``NOTABLE_NS``, in order.
     """
 
     ok: int
@@ -97,7 +97,7 @@ def overview(history: History, threads: int = 0) -> Overview:
 
 
 def begin_of_epoch(history: History) -> int:
-    """Return the time of the first entry if it is the history of a later epoch of a long run, and else 0."""
+    """Return the time of the first entry if the history is an epoch after the first one; otherwise 0."""
     epoch = EpochFolder.at(Path(history.source.name))
     return int(history.time[0]) if epoch and epoch.number else 0
 

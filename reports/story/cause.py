@@ -10,7 +10,7 @@ from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.reports.story.model import Story
 
-_RELATIONS: Final = ("", "in the same region", "on the same key", "for one of these transactions")  # ever closer
+_RELATIONS: Final = ("", "in the same region", "on the same key", "for one of these transactions")  # by closeness
 _NO_KNOWN_HARM: Final = "We have never seen this known bug harm a client by itself, so look for a second cause."
 
 
@@ -22,7 +22,7 @@ class Place(NamedTuple):
 
 
 def add_cause(story: Story, anomaly: Anomaly, place: Place, broken: Sequence[BrokenRule]) -> None:
-    """Give a story the closest breach that did not come after its anomaly; of equally close ones, the last."""
+    """Add to a story the most closely related breach up to the end of its anomaly. In a tie, the latest one wins."""
     # A read can miss a write that commits later, so the anomaly lasts until its transactions have ended.
     ends = [anomaly.end_ns, *(txn.end_ns for txn in story.transactions if txn.outcome == "ok")]
     until = max(filter(None, ends), default=None)
@@ -35,7 +35,9 @@ def add_cause(story: Story, anomaly: Anomaly, place: Place, broken: Sequence[Bro
             return 3
         if rule.cause:  # the forgotten lock is frequent, and concerns only its own transaction
             return 0
-        return 2 if place.key and breach.key.lower() == place.key.hex() else int(breach.region in place.regions)
+        if place.key and breach.key.lower() == place.key.hex():
+            return 2
+        return 1 if breach.region in place.regions else 0
 
     found = [
         (rule, breach)

@@ -27,7 +27,7 @@ class Clue(NamedTuple):
 
 
 def lock_clues(record: Record) -> Iterator[Clue]:
-    """Yield what other transactions did to the locks of the story's writers, and what the stores accepted then."""
+    """Yield what other transactions did to the locks of the story's writers, and what the stores accepted later."""
     requests = record.requests.all
     owners = dict.fromkeys(request.locks_of for request in requests if request.type not in READ_TYPES)
     for start_ts in filter(record.names.knows, owners):  # not the attempts that an operation gave up

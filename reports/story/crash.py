@@ -17,7 +17,7 @@ from quorumquake.reports.story.events import region_events, region_lines
 from quorumquake.reports.story.faults import split_faults
 from quorumquake.reports.story.model import Crash, Story
 
-_BEFORE_NS: Final = 10 * SECOND  # in which a fault may have prepared the crash
+_BEFORE_NS: Final = 10 * SECOND  # a fault within this time before the crash may have caused it
 _EVENTS: Final = 6
 _LINES: Final = 40
 _LONGEST_FRAME: Final = 700  # characters; the name of a function comes after its generic types
@@ -31,7 +31,7 @@ _ESCAPED_QUOTE: Final = re.compile(r'\\+"')
 def add_crash(
     story: Story, end: ServerExit, regions: Sequence[int], faults: Sequence[InjectedFault], logs: NodeLogs | None
 ) -> None:
-    """Fill a story with the evidence on a server's exit. ``regions`` has the one that its message names, if any."""
+    """Fill a story with the evidence on a server's exit. ``regions`` has the region that its message names, if any."""
     panic = _ESCAPED_QUOTE.sub('"', end.cause_line or end.reason)
     story.sentence = f"{end.describe()}{end.describe_end()}."
     frames = _backtrace(end, logs)

@@ -18,14 +18,12 @@ _REGION_FIELDS: Final = ("region", "new_region", "into")  # of a fault's measure
 
 
 def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[StoryFault]:
-    """Return the faults of the requests that the clues cite, of those on the key, and of prewrites and commits."""
+    """Return the faults of the cited requests, of the requests on the story's key, and of prewrites and commits."""
     requests = record.requests
     writes = [request for request in requests.all if request.type in ("Prewrite", "Commit")]
     by_weight = (*cited, requests.read, requests.prewrite, *writes, *requests.on_key())
     hit = [request for request in by_weight if request and request.faults]
-    hit.sort(
-        key=lambda request: all(name == "brief-lock" for name, _ in request.faults)
-    )  # it matters only with another
+    hit.sort(key=lambda request: all(name == "brief-lock" for name, _ in request.faults))  # harmless alone, so last
     sentences = dict.fromkeys(f"{record.title(request)}: {injected_words(request)}." for request in hit)
     return [StoryFault(REQUEST_ROUND, sentence) for sentence in sentences]
 
@@ -33,7 +31,7 @@ def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[Story
 def split_faults(
     faults: Sequence[InjectedFault], regions: Collection[int], stores: Collection[str]
 ) -> tuple[list[StoryFault], list[StoryFault]]:
-    """Return the faults that were aimed at one of the regions or stores, those of regions first, and all others."""
+    """Return two lists: the faults aimed at these regions and then at these stores, and all other faults."""
     of_regions: list[StoryFault] = []
     of_stores: list[StoryFault] = []
     others: list[StoryFault] = []

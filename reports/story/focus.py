@@ -23,7 +23,7 @@ from quorumquake.reports.story.model import StoryTxn
 from quorumquake.reports.words.operations import views
 
 _TRANSACTIONS: Final = 4  # of one story
-_CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched
+_CONTEXT: Final = 600  # how many entries before a transaction are searched for the writers of its versions
 _EXPLANATION: Final = 400  # characters; a longer one is left to the proof
 
 
@@ -34,9 +34,9 @@ class Focus:
     Attributes:
         key: as sentences name it, ``account 7``; empty if the history singles out none.
         reader: the transaction that got a wrong version of the key.
-        writer: the one whose write it missed.
-        source: the one whose version it got instead.
-        written_after: a timestamp from just before the writer began, if the history lacks its own.
+        writer: the transaction whose write the reader missed.
+        source: the transaction whose version the reader got instead.
+        written_after: a timestamp from just before the writer began, if the history lacks the writer's timestamps.
     """
 
     sentence: str
@@ -63,16 +63,18 @@ def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:
     miss = next(_missed_writes(txns, versions), None) if anomaly.rules_out else None
     if miss:
         return _miss_focus(history, *miss)
-    cast = [_story_txn(history, txn) for txn in txns]
+    story_txns = [_story_txn(history, txn) for txn in txns]
     if txns[0].absent:
         key = _key_name(history, min(txns[0].absent))
-        return Focus(f"{cast[0].label} found no record of {key}, which exists.", cast, key, reader=cast[0])
+        return Focus(
+            f"{story_txns[0].label} found no record of {key}, which exists.", story_txns, key, reader=story_txns[0]
+        )
     shared = [key for txn in txns for key, version in txn.reads.items() if version in txns]
-    return Focus(general, cast, _key_name(history, shared[0]) if shared and not anomaly.cycle else "")
+    return Focus(general, story_txns, _key_name(history, shared[0]) if shared and not anomaly.cycle else "")
 
 
 def _versions_around(positions: Sequence[int], results: Results, history: History) -> TracedVersions:
-    if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
+    if history.implied.any() or history.times is not None:  # the entries may not be in the order of time
         return TracedVersions([], {})
     spans = [np.arange(max(at - _CONTEXT, 0), at + 1) for at in positions]
     near = np.unique(np.concatenate(spans))
@@ -83,7 +85,7 @@ def _versions_around(positions: Sequence[int], results: Results, history: Histor
 
 
 def _missed_writes(txns: Sequence[TracedTxn], versions: TracedVersions) -> Iterator[tuple[TracedTxn, TracedTxn, Key]]:
-    """Yield (reader, writer, key) for the writes that one of ``txns`` had to see; first those among ``txns``."""
+    """Yield (reader, writer, key) for the writes that one of ``txns`` missed; writers among ``txns`` come first."""
     readers = sorted((txn for txn in txns if txn.outcome != FAIL), key=lambda txn: -txn.end)
     pairs = [
         (reader, writer, key)
@@ -149,18 +151,18 @@ def _story_txn(history: History, txn: TracedTxn, role: str = "") -> StoryTxn:
 
 def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:
     """Return the focus on a cold key. Its operations are steps of the nemesis: the last write, and the read."""
-    cast: list[StoryTxn] = []
+    story_txns: list[StoryTxn] = []
     steps = steps_of(history)
     ids = {entry.value["id"] for entry in steps if history.number(entry.index) in anomaly.ops}
     ops = [entry for entry in steps if entry.value["id"] in ids and "ts" in entry.value]
     for op in reversed(ops):
         step = op.value
         began = next(entry for entry in steps if entry.value["id"] == step["id"])
-        start_ts = None if cast else step["ts"]
-        role = "wrote the version that was due" if cast else "got a wrong version"
+        start_ts = None if story_txns else step["ts"]
+        role = "wrote the version that was due" if story_txns else "got a wrong version"
         label, title = f"step {step['id']}", f"{step['do']} of cold keys"
-        cast.append(StoryTxn(history.number(began.index), label, title, role, OK, began.time, op.time, start_ts))
+        story_txns.append(StoryTxn(history.number(began.index), label, title, role, OK, began.time, op.time, start_ts))
     key = next((f"cold key {number}" for number in anomaly.about.keys), "")
     sentence = anomaly.explanation.replace(f"{CHANGED}: the", "The", 1)
-    writer = cast[1] if len(cast) > 1 else None
-    return Focus(sentence, cast, key, cast[0], writer, written_after=ops[0].value["ts"])
+    writer = story_txns[1] if len(story_txns) > 1 else None
+    return Focus(sentence, story_txns, key, story_txns[0], writer, written_after=ops[0].value["ts"])

@@ -30,7 +30,7 @@ def was_rolled_back(record: Record, read: TracedRequest) -> bool:
 
 
 def write_before(record: Record, read: TracedRequest, prewrite: TracedRequest) -> TracedRequest | None:
-    """Return a request whose answer showed the write before the read was sent: best the commit, then the prewrite."""
+    """Return a request whose answer showed the write before the read was sent. Prefer the commit, then the prewrite."""
     shown = (record.requests.commit, prewrite, *record.sightings(prewrite.start_ts, record.requests.key))
     return next((request for request in shown if request and ended(request) <= read.sent), None)
 
@@ -47,7 +47,7 @@ def read_after_write(record: Record, read: TracedRequest, prewrite: TracedReques
     observed = f"{who} had {did} {record.title(shown)}, {duration(read.sent - ended(shown))} before the read was sent."
     observed += " The read returned neither that lock nor its value."
     if own:
-        fact, inferred = _fate_of_own_write(record, read, prewrite, own)
+        fact, inferred = _explain_held_write(record, read, prewrite, own)
         return Clue(f"{observed} {fact}".rstrip(), inferred, (own,))
     earlier = record.sightings(prewrite.start_ts, record.requests.key, read.store)
     if earlier and ended(earlier[0]) <= read.sent:  # a snapshot came between
@@ -58,7 +58,7 @@ def read_after_write(record: Record, read: TracedRequest, prewrite: TracedReques
     return Clue(observed, inferred)
 
 
-def _fate_of_own_write(
+def _explain_held_write(
     record: Record, read: TracedRequest, prewrite: TracedRequest, own: TracedRequest
 ) -> tuple[str, str]:
     """Return a further fact, and the inference, for a write that the store of the read had shown in ``own``."""

@@ -13,7 +13,7 @@ class StoryTxn(msgspec.Struct, frozen=True):
     Attributes:
         op: the index of its invocation, as in ``Anomaly.ops``.
         label: its name in all sentences, ``T17``.
-        title: what it was to do.
+        title: its operation in a few words.
         role: its part in the finding, such as ``missed the write``; may be empty.
         outcome: ``ok``, ``fail``, ``info`` or ``pending``.
     """
@@ -30,7 +30,7 @@ class StoryTxn(msgspec.Struct, frozen=True):
 
     @property
     def timestamps(self) -> str:
-        """Those of its timestamps that are known: ``start_ts 5, commit_ts 7``."""
+        """Its known timestamps: ``start_ts 5, commit_ts 7``."""
         known = {"start_ts": self.start_ts, "commit_ts": self.commit_ts}
         return ", ".join(f"{name} {ts}" for name, ts in known.items() if ts)
 
@@ -128,8 +128,8 @@ class Story(msgspec.Struct):
         missing: a sentence for each kind of evidence that the run lacks, with the reason.
         store: the store that answered the wrong read; empty if the trace does not say.
         cause: sentences that name a broken rule as the likely cause; empty if none is near.
-        breach: the case of that rule.
-        regions: those in which it happened, as far as the evidence says.
+        breach: the breach of that rule to which ``cause`` refers.
+        regions: the regions in which the anomaly happened, as far as the evidence says.
     """
 
     anomaly: int

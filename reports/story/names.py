@@ -68,7 +68,7 @@ class Names:
         return self._labels.get(start_ts, f"transaction {start_ts}")
 
     def sender(self, request: TracedRequest) -> str:
-        """Return the label of the operation that sent a request, which need not be one of the story."""
+        """Return the label of the operation that sent a request, even if that operation is not in the story."""
         history = self._history
         if request.process >= 0 and request.began is not None:
             is_own = (history.process == request.process) & (history.type == INVOKE_CODE)

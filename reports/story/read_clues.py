@@ -76,22 +76,29 @@ def _stepped_down(record: Record, read: TracedRequest) -> RegionEvent | None:
 
 def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
     store = record.names.store(read)
-    heir = record.last(Change.LEADS, ended(read), region=read.region)
+    new_leader = record.last(Change.LEADS, ended(read), region=read.region)
     own = record.last(Change.LEADS, read.sent, node=store, region=read.region)
-    if heir is None or heir.node == store or heir.time > read.sent or {"stale-read", "replica-read"} & set(read.modes):
+    if (
+        new_leader is None
+        or new_leader.node == store
+        or new_leader.time > read.sent
+        or {"stale-read", "replica-read"} & set(read.modes)
+    ):
         return
-    if _wrote_since(record, read, heir.time):  # it led again, although the logs lack that election
+    if _wrote_since(record, read, new_leader.time):  # it led again, although the logs lack that election
         return
-    observed = f"{store} had been replaced as leader {duration(read.sent - heir.time)} before the read was sent."
+    observed = f"{store} had been replaced as leader {duration(read.sent - new_leader.time)} before the read was sent."
     inferred = f"{store} seems to have served the read from a leader's lease that"
     order = record.last(Change.HANDS_OVER, read.sent, node=store, region=read.region)
     if _stepped_down(record, read):
-        yield Clue(observed, f"{inferred} did not end, not even when it stepped down.", (heir,))
+        yield Clue(observed, f"{inferred} did not end, not even when it stepped down.", (new_leader,))
     elif order and (own is None or own.time < order.time):
         observed += f" It had begun a transfer of leadership at {instant(order.time)}, but had not stepped down."
-        yield Clue(observed, f"{inferred} it had to give up at the transfer.", (order, heir))
+        yield Clue(observed, f"{inferred} it had to give up at the transfer.", (order, new_leader))
     else:
-        yield Clue(f"{observed} Its log has no transfer of leadership.", f"{inferred} should have expired.", (heir,))
+        yield Clue(
+            f"{observed} Its log has no transfer of leadership.", f"{inferred} should have expired.", (new_leader,)
+        )
 
 
 def _wrote_since(record: Record, read: TracedRequest, time: int) -> bool:

@@ -1,4 +1,4 @@
-"""The recorded facts of a story, and what they prove of where a write was. Every inference must yield to them."""
+"""The recorded facts of a story, which prove where a write was. No inference may contradict these facts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Record:
     """What the clients and servers recorded of a story.
 
     Attributes:
-        faults: those of the run.
+        faults: all faults of the run.
         locked: for each store, the start_ts of the lock that it held on the story's key when the records were saved.
         lacking: the stores whose saved records certainly lack the version that was due.
     """
@@ -32,7 +32,7 @@ class Record:
     lacking: Collection[str] = ()
 
     def last(self, change: Change, until: int, *, node: str = "", region: int = 0) -> RegionEvent | None:
-        """Return the last such event up to a time; with ``node`` or ``region``, only one of theirs."""
+        """Return the last event of this kind up to the time ``until``, optionally only of one node or region."""
         found = [event for event in self.events if event.change is change and event.time <= until]
         return next((event for event in found[::-1] if node in ("", event.node) and region in (0, event.region)), None)
 
@@ -60,7 +60,7 @@ class Record:
         return max(filter(None, found), key=lambda snapshot: snapshot.time, default=None)
 
     def held_before(self, read: TracedRequest, prewrite: TracedRequest) -> TracedRequest | None:
-        """Return the last proof that the store of a read had the write before it; None if a snapshot came between."""
+        """Return the last proof that a read's store had the write before the read; None if a snapshot came between."""
         own = self.sightings(prewrite.start_ts, self.requests.key, read.store)
         last = next((sighting for sighting in own[::-1] if ended(sighting) <= read.sent), None)
         snapshot = self.snapshot_before(read, prewrite)
@@ -76,7 +76,7 @@ class Record:
         return bool(shown) or (key == self.requests.key and self.locked.get(self.names.store(blind)) == start_ts)
 
     def power_loss(self, store: str, since: int, until: int) -> InjectedFault | None:
-        """Return a verified power loss of a store that was in force at some time between these two."""
+        """Return a verified power loss of a store that was in force at some time from ``since`` to ``until``."""
         losses = (fault for fault in self.faults if kind_row(fault.kind).disk == "loses-power" and fault.verified)
         during = (loss for loss in losses if loss.start_ns <= until and since <= loss.end_ns)
         return next((loss for loss in during if store in loss.targets), None)

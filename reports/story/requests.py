@@ -1,4 +1,4 @@
-"""Selects from the trace the requests of a story's transactions, and those of others about their locks."""
+"""Selects from the trace the requests of a story's transactions, and other clients' requests about their locks."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ class StoryRequests:
     """The requests of a story.
 
     Args:
-        trace: that of the run.
-        history: the one that has the operations of ``focus``.
+        trace: the run's trace of requests.
+        history: the history that has the operations of ``focus``.
         focus: the transactions and the name of the key.
         owners: the start_ts of further transactions that the anomaly names.
-        known_keys: keys that may be the one of ``focus``, if no request names it.
+        known_keys: further candidates for the key of ``focus``, in case no request names that key.
 
     Attributes:
         all: in the order in which they were sent.
@@ -67,8 +67,13 @@ class StoryRequests:
         self.prewrite = next((write for write in writes if write.type == "Prewrite" and succeeded(write)), None)
         self.commit = next(filter(self._commits_write, self.all), None)
         writer = focus.writer
-        self.writer_start_ts = self.prewrite.start_ts if self.prewrite else (writer and writer.start_ts) or 0
-        self.writer_commit_ts = (self.commit.commit_ts if self.commit else 0) or (writer and writer.commit_ts) or 0
+        self.writer_start_ts = self.writer_commit_ts = 0
+        if writer:
+            self.writer_start_ts, self.writer_commit_ts = writer.start_ts or 0, writer.commit_ts or 0
+        if self.prewrite:
+            self.writer_start_ts = self.prewrite.start_ts
+        if self.commit and self.commit.commit_ts:
+            self.writer_commit_ts = self.commit.commit_ts
 
     def on_key(self) -> list[TracedRequest]:
         """Return the requests that name the key, and the read; all requests if the story has no key."""

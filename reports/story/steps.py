@@ -25,7 +25,7 @@ _FAULTS: Final = {
 
 
 def request_steps(requests: StoryRequests, cited: Sequence[TracedRequest], names: Names) -> list[Step]:
-    """Return a step for each request. Central are those that the clues cite, and the read and the writes of the key."""
+    """Return a step for each request. The cited requests, and the read and the writes of the key, are central."""
     central = [request for request in (*cited, requests.read, requests.prewrite, requests.commit) if request]
     for request in requests.on_key():
         may_have_locked = request.type == "Prewrite" and (succeeded(request) or not request.answer)

@@ -29,14 +29,16 @@ def leads(story: Story | None, results: Results) -> bool:
 def beside_story(results: Results, story: Story | None) -> Results:
     """Return the results for a page, with the leading incident first.
 
-    A story that leads is more exact, so the incidents then lose the faults and stores that they only suspect.
+    If the report begins with the story, which is more exact, remove the merely suspected faults and stores from
+    the incidents.
     """
     results = with_leading_first(results)
     if story is None or not leads(story, results):
         return results
     incidents = [_without_suspects(incident) for incident in results.incidents]
     return replace(
-        results, incidents=[*(_yielding_to(story.store, incident) for incident in incidents[:1]), *incidents[1:]]
+        results,
+        incidents=[*(_without_wrong_stores(story.store, incident) for incident in incidents[:1]), *incidents[1:]],
     )
 
 
@@ -45,8 +47,8 @@ def _without_suspects(incident: Incident) -> Incident:
     return replace(incident, sentence=sentence, details=[] if suspects else incident.details, coincides=[])
 
 
-def _yielding_to(store: str, incident: Incident) -> Incident:
-    """Return the incident without its stores, if they do not include the one that the trace shows for its read."""
+def _without_wrong_stores(store: str, incident: Incident) -> Incident:
+    """Remove the stores from the incident's sentence, unless they include ``store``, which answered in the trace."""
     answered = _ANSWERED.fullmatch(incident.sentence)
     if not store or answered is None or store in re.split(", | and ", answered["stores"]):
         return incident

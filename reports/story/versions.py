@@ -1,4 +1,4 @@
-"""Merges the MVCC records of a key from all replicas into one table, and marks those of the story."""
+"""Merges the MVCC records of a key from all replicas into one table, and marks the story's versions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class KeyVersions:
         self._due_ts = self._find_due_ts() if self._replicas and self._name == focus.key else 0
 
     def table(self) -> VersionTable:
-        """Return the locks, the marked records, and those nearest to them."""
+        """Return a table of the locks, the marked records, and the records nearest to the marked ones."""
         holders: dict[tuple[int, int, str], list[ReplicaRecords]] = {}
         for replica in self._replicas:
             for write in replica.writes:
@@ -123,7 +123,7 @@ class KeyVersions:
         safe_point = self._capture.safe_point
         differs = []
         if safe_point is not None and write.commit_ts > safe_point:
-            differs = [replica.node for replica in self._level_with(holders) if _covers(replica, write.commit_ts)]
+            differs = [replica.node for replica in self._equally_applied(holders) if _covers(replica, write.commit_ts)]
         label, mark = (txn.label, self._mark(write, txn)) if txn else ("", "")
         kind, nodes = _KINDS.get(write.type, write.type), [replica.node for replica in holders]
         return VersionRow(kind, write.start_ts, write.commit_ts, label, nodes, mark, differs)
@@ -145,11 +145,11 @@ class KeyVersions:
             txn = self._owner(lock.start_ts)
             nodes, differs = (
                 [replica.node for replica in holders],
-                [replica.node for replica in self._level_with(holders)],
+                [replica.node for replica in self._equally_applied(holders)],
             )
             yield VersionRow(f"lock ({lock.type})", lock.start_ts, None, txn.label if txn else "", nodes, "", differs)
 
-    def _level_with(self, holders: list[ReplicaRecords]) -> list[ReplicaRecords]:
+    def _equally_applied(self, holders: list[ReplicaRecords]) -> list[ReplicaRecords]:
         """Return the other replicas that had applied exactly as much as one of ``holders``."""
         positions = {_position(replica) for replica in holders} - {None}
         return [replica for replica in self._replicas if replica not in holders and _position(replica) in positions]

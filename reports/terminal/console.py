@@ -1,4 +1,4 @@
-"""Output as text, JSON or Markdown in which no terminal, CI or renderer obeys what a history contains."""
+"""Prints text, JSON and Markdown, escaped so that a history cannot send commands to a terminal, CI or renderer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MARKUP: Final = re.compile(r"[\\`*\[\]<>&~$@]|(?<![^\W_])_|_(?![^\W_])|:(?=\S)|
 
 
 def as_json(content: Any) -> str:
-    """Return one line of JSON in ASCII: a terminal obeys some of the other characters."""
+    """Return one line of JSON in ASCII: a terminal takes some other characters as commands."""
     builtins = msgspec.to_builtins(content, str_keys=True)
     return json.dumps(builtins, separators=(",", ":")).replace("\x7f", "\\u007f")
 
@@ -41,7 +41,7 @@ def say(text: str) -> None:
 
 def text_cell(text: str) -> str:
     """Escape a text for a cell of a Markdown table. Control characters become escapes."""
-    # Parsers disagree about a bar behind several backslashes, but not about its number.
+    # Parsers disagree about a bar behind several backslashes, but they all read its character reference.
     return _MARKUP.sub(r"\\\g<0>", escaped(text)).replace("|", "&#124;")
 
 

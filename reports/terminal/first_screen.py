@@ -68,10 +68,10 @@ class FirstScreen:
         It gets at most ``most`` lines; with ``may_grow``, one more if the other paragraphs leave one.
         """
         if lines := min(len(fit(text, _ROOM, most)), self._incident_lines_left()):
-            self._add("incident", name, text, lines, lines + may_grow)
+            self._add("incident", name, text, lines, lines + 1 if may_grow else lines)
 
     def _incident_lines_left(self) -> int:
-        return _INCIDENT_LINES - sum(entry.lines for entry in self._of("incident"))
+        return _INCIDENT_LINES - sum(entry.lines for entry in self._entries_of("incident"))
 
     def fact(self, name: str, text: str, most: int = 2) -> None:
         """Add what was tested, or was not."""
@@ -89,15 +89,17 @@ class FirstScreen:
         if text:
             self._entries.append(_Entry(part, name, text, lines, min(most, len(fit(text, _ROOM, most)))))
 
-    def _of(self, *parts: _Part) -> list[_Entry]:
+    def _entries_of(self, *parts: _Part) -> list[_Entry]:
         return [entry for entry in self._entries if entry.part in parts]
 
     def _share_spare_lines(self) -> None:
-        for entry in self._of("incident"):
+        for entry in self._entries_of("incident"):
             entry.lines = min(entry.most, entry.lines + self._incident_lines_left())
-        spare = _LINES - len(self._headline) - len(self._of("fact", "verbatim")) - 2  # a blank line, and the last one
-        spare -= sum(not entry.name for entry in self._of("notice"))  # these continue the sentence on a finding
-        for entry in (*self._of("notice"), *self._of("fact"), *self._of("optional")):
+        spare = (
+            _LINES - len(self._headline) - len(self._entries_of("fact", "verbatim")) - 2
+        )  # a blank line, and the last one
+        spare -= sum(not entry.name for entry in self._entries_of("notice"))  # these continue the sentence on a finding
+        for entry in (*self._entries_of("notice"), *self._entries_of("fact"), *self._entries_of("optional")):
             more = max(min(entry.most - entry.lines, spare), 0)
             entry.lines += more
             spare -= more
@@ -108,10 +110,10 @@ class FirstScreen:
         page = Page()
         for line in self._headline:
             page.line(line, page.style_of(self._code))
-        _print(page, self._of("incident", "notice"))
+        _print(page, self._entries_of("incident", "notice"))
         page.blank()
-        _print(page, self._of("fact", "optional"))
-        _print(page, self._of("verbatim"))
+        _print(page, self._entries_of("fact", "optional"))
+        _print(page, self._entries_of("verbatim"))
         page.line(rest, "dim")
         return page.text().rstrip("\n")
 

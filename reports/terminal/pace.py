@@ -1,4 +1,4 @@
-"""Keeps a wait from filling a log: without a terminal, it prints at most one line in 30 s."""
+"""Limits the rate of progress lines: without a terminal, at most one in 30 s, so that they do not fill a log."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def is_warning(step: str) -> bool:
 
 
 def paced_say(now: Clock = time.monotonic) -> Callable[[str], None]:
-    """Return ``say`` for lines of progress. Without a terminal it drops those that come too soon, except warnings."""
+    """Return ``say`` for lines of progress. Without a terminal it drops lines that come too soon, except warnings."""
     pace = Pace(0 if sys.stderr.isatty() else PLAIN_EVERY_S, now)
 
     def say_if_due(text: str) -> None:

@@ -95,7 +95,8 @@ class LiveLine(Watcher):
         elif op.error is None:
             verb, _, kind = op.f.partition("-")
             change = {"start": 1, "stop": -1}.get(verb, 0)
-            self._injected += change >= 0 and op.f not in REQUESTS
+            if change >= 0 and op.f not in REQUESTS:
+                self._injected += 1
             self._faults[kind] = max(self._faults[kind] + change, 0)
 
     def judged(self, operations: int) -> None:

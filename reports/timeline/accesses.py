@@ -52,7 +52,7 @@ class AccessCollector:
         self._outcome = completion.type if completion else INFO
         self._used = {}
         if invocation.f == READBACK and isinstance(invocation.value, dict) and "keys" in invocation.value:
-            self._name(_items(invocation.value["keys"]))
+            self._mention(_items(invocation.value["keys"]))
         else:
             self._add(self, invocation, completion or invocation)
         return self._used
@@ -79,7 +79,7 @@ class AccessCollector:
         self._used[history.number] = None
         return history
 
-    def _name(self, keys: Sequence[Any]) -> None:
+    def _mention(self, keys: Sequence[Any]) -> None:
         """Record that the current operation refers to these keys, except those already recorded for it."""
         for key in keys:
             history = self.histories[identity(key)]
@@ -116,7 +116,7 @@ class AccessCollector:
         for record in filter(is_record, _items(value.get("write"))):
             history, version = self._account(record)
             history.writes.append(KeyWrite(self._op, version, self._outcome, record[2]))
-        self._name(accounts)
+        self._mention(accounts)
 
     def _account(self, record: Sequence[int]) -> tuple[VersionHistory, tuple[int, int, int]]:
         account, balance, number, writer, _ = record
@@ -184,7 +184,7 @@ class AccessCollector:
             deleted = set(txn.deleted)
             for key in txn.written:
                 history = self._use(key)
-                if key in deleted:  # now a read of nothing may have come before or after
+                if key in deleted:  # a read of an absent key may now precede or follow this write
                     self._deleted.add(history.number)
                     history.ranks.pop(_ABSENT, None)
                 text = f"version {describe(txn.writer)}" + (", deleted" if key in deleted else "")

@@ -28,7 +28,7 @@ _COMPRESSION: Final = 4  # the default level of zlib takes twice as long, and sa
 _FIELDS: Final = 30  # of one value
 _NAME: Final = 40  # characters of the name of a field
 _ERROR: Final = 200  # characters of an error that are always kept
-_KEYS: Final = 8  # that are listed for one operation
+_KEYS: Final = 8  # the most keys that are listed for one operation
 _VERSION_BYTES: Final = 200_000  # of JSON in one block
 _encode: Final = msgspec.json.Encoder().encode
 _LOG_SECONDS: Final = 900
@@ -41,7 +41,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
     Attributes:
         index: the number of its invocation in the file.
         trace: its trace id, or empty.
-        exact: its times as text, if the timeline's own differ from them or cannot hold them.
+        exact: its recorded times as text, if the clock of the timeline cannot show them exactly.
         hits: the faults that hit it, if any.
     """
 
@@ -142,7 +142,7 @@ def _shortened(values: Iterable[Any], limit: int) -> list[int | str]:
 
 
 def _title(op: Op) -> str:
-    """Say what an invocation was to do: ``append 4 to 7, read 2``."""
+    """Describe an invocation in a few words: ``append 4 to 7, read 2``."""
     steps = steps_of(op.value)
     if not steps:
         return title_of(op)

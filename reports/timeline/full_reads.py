@@ -1,6 +1,6 @@
 """Reduces each read of all accounts of a bank to what has changed since the previous one.
 
-Such reads have most of the records of a history, and nearly all of these repeat. The page restores the others.
+Such reads have most of the records of a history, and nearly all repeat. The page restores the unchanged records.
 """
 
 from __future__ import annotations

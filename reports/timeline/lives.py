@@ -75,11 +75,11 @@ class VersionHistory:
     """Collects what the operations did with one key. Operations are numbered from 0, and are added in this order.
 
     Attributes:
-        number: of the key, in the order of first use.
+        number: the number of the key, in the order of first use.
         order: the order that the ranks give.
         texts: each version in words.
-        ranks: of the versions that have one without their write, such as the initial one.
-        readers: of each version.
+        ranks: the ranks that are known without a write, such as the rank of the initial version.
+        readers: the operations that read each version.
         others: operations that name the key without a known effect or result.
     """
 

@@ -36,23 +36,23 @@ from quorumquake.reports.timeline.blocks import (
     pack_logs,
     pack_versions,
 )
-from quorumquake.reports.timeline.hits import HitFinder
+from quorumquake.reports.timeline.hits import HitFinder, Hits
 from quorumquake.reports.timeline.scene import KeptOperations, Scene, find_invocations, select_operations
 from quorumquake.reports.words.operations import Traces
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
-OPERATIONS: Final = 110_000  # that are kept at most
+OPERATIONS: Final = 110_000  # the most operations that a timeline keeps
 PARALLEL_ENTRIES: Final = 40_000  # a history with this many entries is worth further processes
-_IN_WINDOWS: Final = 40_000  # that are kept of a longer history
+_IN_WINDOWS: Final = 40_000  # the operations that it keeps of a longer history
 _READ_BYTES: Final = 250_000_000  # of the history, which bounds the time and the memory for wide operations
-_OF_LOGS: Final = 0.06  # their share of the room
+_OF_LOGS: Final = 0.06  # the logs' share of the room
 _OF_QUOTED_LOGS: Final = 0.15  # the share that is left to the text of the page, if that quotes logs
 _PER_OPERATION, _PER_KEY = 33, 0.55  # bytes that an operation usually takes in the index and for each of its keys
 _SAMPLE: Final = 300  # operations
 
 
 class Extras(msgspec.Struct, frozen=True):
-    """What a run folder has beside the history; see ``build_timeline``."""
+    """The data of a run that the timeline needs besides the history; see ``build_timeline``."""
 
     threads: int
     leaders: Sequence[LeaderChange]
@@ -175,7 +175,7 @@ class _Details(msgspec.Struct):
 
 
 def _pack_details(history: History, scene: Scene, begins: Longs, room: int, extras: Extras) -> _Details:
-    """Pack the operations that begin at these positions into ``room`` bytes; those of a long history in two halves."""
+    """Pack the operations that begin at these positions into ``room`` bytes; a long history in two parallel halves."""
     middle = len(begins) // (2 * BLOCK_OPS) * BLOCK_OPS
     if history.n < PARALLEL_ENTRIES or not middle:
         return _pack_part(history, scene, begins, room, extras)
@@ -207,17 +207,24 @@ def _pack_part(history: History, scene: Scene, begins: Longs, room: int, extras:
             trace = extras.traces.find(invocation, completion)
             exact = _exact_times(scene, invocation, completion) if scene.timed else {}
             hits = finder.of_operation(invocation, completion)
-            marks.append(bool(hits.requests) + 2 * bool(hits.raft) if hits else 0)
+            marks.append(_mark_of(hits))
             indices.append(history.number(invocation.index))
             details.add(TimelineEntry(invocation, last, indices[-1], trace.id if trace else "", exact, hits))
         details.end_block()
     return _Details(details.blocks, indices, marks, finder.notes, details.shortened_to)
 
 
+def _mark_of(hits: Hits | None) -> int:
+    """Return an operation's mark as bits: 1 for a fault of its requests, 2 for a fault of Raft messages."""
+    if hits is None:
+        return 0
+    return (1 if hits.requests else 0) | (2 if hits.raft else 0)
+
+
 def _pack_accesses(
     history: History, begins: Longs, accesses: AccessCollector, names: Mapping[str, str]
 ) -> tuple[dict[str, Any], list[str], list[str]]:
-    """Return the index's fields on keys and stores, the blocks of each operation's keys, and those of the versions."""
+    """Return the index's fields on keys and stores, the blocks of each operation's keys, and the blocks of versions."""
     stores: dict[frozenset[str], int] = {}
     store_of: list[int] = []
     key_blocks: list[str] = []

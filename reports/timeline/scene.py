@@ -33,7 +33,7 @@ _DAY: Final = 86_400 * SECOND
 _BUCKETS: Final = 400  # of the overview
 _FAULTS: Final = 5_000
 _TARGETS: Final = 40  # of one fault
-_GROUPS, _TERMS = 6, 2_000  # whose leaders are shown, and terms of each
+_GROUPS, _TERMS = 6, 2_000  # the most Raft groups whose leaders are shown, and the most terms of each
 _INCIDENTS, _PROOFS = 20, 400
 _OPS: Final = 100  # of one incident or proof
 _OWN_LANES, _LANES = 32, 100  # processes that get a lane each, and lanes at most
@@ -153,7 +153,7 @@ class Scene:
         return "; ".join(filter(None, (plan_words(fault), "" if has_evidence else "not verified")))
 
     def describe_leaders(self, changes: Sequence[LeaderChange]) -> list[dict[str, Any]]:
-        """Return the leaders of PD, of the story's regions and of those that changed most, for the timeline's script.
+        """Return the leaders of PD, of the story's regions and of the regions with most changes, for the script.
 
         Each dict has the ``group`` and its ``terms`` as (begin, end, node). Omissions are added to ``self.notes``.
         """
@@ -183,13 +183,13 @@ class Scene:
     def describe_states(self) -> list[tuple[int, int, str]]:
         """Return PD's states of DR Auto-Sync as (begin, end, state). Only a disaster records them."""
         rows = self._drill.rows if self._drill else []
-        looks = [
+        observed = [
             (row.aftermath.start_ns + round(at * SECOND) - self.origin, printable(state, _NAME))
             for row in rows
             if row.aftermath
             for at, state in row.aftermath.states
         ]
-        return [(begin, end, state) for (begin, state), (end, _) in pairwise(looks)]
+        return [(begin, end, state) for (begin, state), (end, _) in pairwise(observed)]
 
     def describe_incidents(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
         """Return the kind, sentence, time span, operations and keys of each incident, for the timeline's script.

@@ -19,7 +19,7 @@ _FINDINGS: Final = "{% for sentence in found %}<p>{{ sentence }}</p>{% else %}<p
 
 
 def advisory_title(name: str, rule: str = "") -> str:
-    """Return the few words that tell one finding from the others. All broken rules have the same ``name``."""
+    """Return the few words that distinguish a finding from others. All broken rules have the same ``name``."""
     return f"broken rule {printable(rule, _NAME)}" if name == BROKEN_RULE else printable(name, _NAME)
 
 

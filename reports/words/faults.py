@@ -40,7 +40,7 @@ def in_force_words(anomaly: Anomaly) -> str:
 
 
 def outage_faults(outage: Outage) -> str:
-    """Name the faults of an outage: first those in force when it began, or the last one before; then later ones."""
+    """Name the faults of an outage: the faults at its start, or else the last one before; then later faults."""
     first = fault_names([fault for fault in outage.faults if fault.start_ns <= outage.begin])
     coming = [fault for fault in outage.faults if fault.start_ns > outage.begin]
     began = f"under {first}" if first else "without a fault"
@@ -65,7 +65,7 @@ def write_outage_words(outage: WriteOutage | None, faults: Sequence[InjectedFaul
 
 
 def earlier_outage_words(results: Results) -> str:
-    """Say that the longest outage of writes began before a disaster, from which its row counts; or else nothing."""
+    """Return a note if the longest outage of writes began before a disaster, from which the drill's table counts."""
     outage, table = write_outage_in(results), table_of(results)
     starts = [row.aftermath.start_ns for row in table.rows if row.aftermath] if table else []
     if not outage or not starts or not outage.begin_ns + NOTABLE_NS < starts[0] < outage.end_ns:
@@ -88,7 +88,7 @@ def _fault_name(fault: InjectedFault | FaultSpan) -> str:
 
 
 def plan_words(fault: InjectedFault) -> str:
-    """The options of a fault, and the number of attempts if it took several."""
+    """Describe the options of a fault, and the number of attempts if it took several."""
     plan = {key: value for key, value in fault.plan.items() if not (key == "nodes" and value == fault.targets)}
     if fault.attempts > 1:
         plan["attempts"] = fault.attempts

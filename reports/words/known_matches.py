@@ -69,7 +69,8 @@ def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
             entry = merged.setdefault(
                 (accepted.anomaly, accepted.text, accepted.link, accepted.until), KnownEntry(accepted)
             )
-            entry.runs += accepted.count > 0
+            if accepted.count > 0:
+                entry.runs += 1
             entry.anomalies += accepted.count
             if accepted.anomalies and not entry.example:
                 text = accepted.anomalies[0].explanation.removeprefix(f"{accepted.anomaly}: ")

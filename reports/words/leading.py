@@ -28,8 +28,9 @@ class Leading(NamedTuple):
 def leading(results: Results) -> Leading:
     """Return what to report first.
 
-    That is the first incident with an anomaly to explain. On real servers, whose evidence explains direct anomalies
-    best, it is the incident's earliest direct one. If only the client library is to blame, it is its first mistake.
+    The first incident that has an explained anomaly leads. On real servers, its earliest ``_DIRECT`` anomaly is
+    preferred, because their evidence explains these best. If only the client library is to blame, its first mistake
+    leads.
     """
     anomalies = results.anomalies()
     is_real = bool(results.cluster) and not parse_cluster(results.cluster).simulated
@@ -45,7 +46,11 @@ def leading(results: Results) -> Leading:
         return Leading(next(iter(results.incidents), None), next(iter(anomalies), None))
     # Checkers explain only their first anomalies, so the largest incident may have none, or only one that was near it.
     proved = [(incident, proof) for incident, proof in proved if proof]
-    own = [(incident, _among(incident, proof)) for incident, proof in proved if incident.kind == proved[0][0].kind]
+    own = [
+        (incident, _sharing_operations(incident, proof))
+        for incident, proof in proved
+        if incident.kind == proved[0][0].kind
+    ]
     incident, proof = next(((incident, proof) for incident, proof in own if proof), proved[0])
     direct = [anomaly for anomaly in proof if is_real and anomaly.name in _DIRECT]
     return Leading(
@@ -60,7 +65,7 @@ def with_leading_first(results: Results) -> Results:
     return replace(results, incidents=[with_gist(incident, anomalies) for incident in ordered])
 
 
-def _among(incident: Incident, proof: list[Anomaly]) -> list[Anomaly]:
+def _sharing_operations(incident: Incident, proof: list[Anomaly]) -> list[Anomaly]:
     """Return the anomalies that have one of the incident's operations; all of them if it has no operations."""
     ops = set(incident.ops)
     return [anomaly for anomaly in proof if not ops or not ops.isdisjoint(anomaly.ops)]

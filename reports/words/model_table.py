@@ -25,7 +25,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.terminal.text_table import table_lines
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
-# What PostgreSQL and TiDB call the levels. The repeatable read of others is another one.
+# What PostgreSQL and TiDB call the levels. Other databases mean another level by "repeatable read".
 # See docs/explanation/checkers.md.
 SQL: Final[Mapping[str, str]] = {
     READ_UNCOMMITTED: "read uncommitted",
@@ -131,7 +131,7 @@ def boundary(models: Mapping[str, Validity]) -> dict[str, list[str]]:
 def boundary_words(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> dict[str, str]:
     """Say which models hold, are broken or are unknown: ``{"broken": "eventual, so also linearizable"}``.
 
-    Models are no ladder: ``sequential`` can hold while ``eventual`` is broken. So the words say what follows from what.
+    Models are only partly ordered: ``sequential`` can hold while ``eventual`` is broken. The words name what follows.
     With ``promises``, the models that fail without breaking one of them are not ``broken``, but ``beyond``.
     """
     beyond = _beyond(models, promises)

@@ -58,10 +58,10 @@ class OpView(msgspec.Struct):
     """An operation, its invocation and its completion together.
 
     Attributes:
-        position: of its invocation in the history.
-        index: the same in a file that numbers its operations otherwise.
+        position: the position of its invocation in the history.
+        index: the number of its invocation in the file, which may differ from ``position``.
         label: the name that explanations use, ``T17``.
-        title: what it was to do.
+        title: the invocation in a few words.
         end_ns: time of the completion; None while pending.
         outcome: ``ok``, ``fail``, ``info`` or ``pending``.
         facts: what it read and wrote, in short lines.
@@ -164,8 +164,8 @@ def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
         return [_change(account, read.get(account), wrote.get(account)) for account in sorted(read | wrote)][:_FACTS]
     if read:
         return _of_read(list(read.values()), written) if op.f == "read" else [_seen(record) for record in read.values()]
-    news = op.value not in (None, invocation.value) and not isinstance(op.value, dict)
-    return [f"returned {printable(op.value, 60)}"] if news else []
+    has_result = op.value not in (None, invocation.value) and not isinstance(op.value, dict)
+    return [f"returned {printable(op.value, 60)}"] if has_result else []
 
 
 def _request(began: int, sent: int, answered: int, status: int, line: str) -> str:

@@ -1,4 +1,4 @@
-"""Words for what a run reached: the table, and the line that names what it did not."""
+"""Words for the server events that a run reached: their table, and the line that names the missing events."""
 
 from __future__ import annotations
 

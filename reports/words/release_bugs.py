@@ -35,7 +35,7 @@ class _Upgrade(msgspec.Struct):
 
 
 class _Described(msgspec.Struct):
-    """The facts in the description of a cluster. Its images are those of ``pd`` and ``kv``."""
+    """The facts in the description of a cluster. ``images`` has the keys ``pd`` and ``kv``."""
 
     kind: str = ""
     pd_version: str | None = None
@@ -58,7 +58,7 @@ def builds_of(folder: RunFolder) -> list[Build]:
 
 
 def described_builds(description: Any) -> list[Build]:
-    """Return the same for the description of a cluster, which may be damaged."""
+    """Return the real servers in the description of a cluster, as ``builds_of`` does. It may be damaged."""
     about = _Described()
     with contextlib.suppress(msgspec.ValidationError):
         about = msgspec.convert(description, _Described)
@@ -108,7 +108,7 @@ def _counts(bugs: Sequence[KnownBug]) -> str:
 
 
 def method_words() -> str:
-    """Say what the list has, and how far it can be trusted."""
+    """Say which bugs the shipped list has, and how far it can be trusted."""
     return (
         "Serious bugs lose data, give wrong data or crash a server, and a patch release fixes them. Open ones are our "
         "findings; we have looked for them in only a few releases. "

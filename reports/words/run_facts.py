@@ -90,7 +90,7 @@ def _real_cluster(spec: Mapping[str, Any], stores: int) -> str:
     images = _table(about.get("images"))
     if images:
         roles = Counter(str(node).rstrip("0123456789") for node in _table(about.get("nodes")))
-        if parse_cluster(str(spec.get("cluster"))).new_servers:  # the description lacks those that a disaster took
+        if parse_cluster(str(spec.get("cluster"))).new_servers:  # the description omits destroyed nodes
             started = {role: _table(spec.get("docker")).get(role) for role in images}
             roles |= Counter({role: number for role, number in started.items() if type(number) is int})
         return f"Docker, {' and '.join(f'{roles[role]} x {image}' for role, image in images.items())}"
@@ -127,8 +127,8 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     """
     spec = public_spec(spec)
     values = {**spec, **_table(spec.get("docker"))}
-    values["topology"] = _table(values.get("topology")).get("file")  # the description has what became of it
-    idle = _idle_options(spec)
+    values["topology"] = _table(values.get("topology")).get("file")  # the description has the resulting cluster
+    idle = _options_without_effect(spec)
     options = {name: values.get(option.field) for name, option in _OPTIONS.items() if name not in idle}
     unused = {"client"} if spec.get("target") else set()
     if spec.get("nemesis"):
@@ -145,7 +145,7 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
 def applied_command(spec: Mapping[str, Any]) -> str:
     """Return the command that repeats the run, without options that had no effect and that it does not need."""
     command = str(public_spec(spec).get("command") or "")
-    for name in _idle_options(spec):
+    for name in _options_without_effect(spec):
         option = _OPTIONS[name]
         usual = option.off if option.default is None else option.read(option.default)
         if words := shlex.join(option.words(usual)):
@@ -153,7 +153,7 @@ def applied_command(spec: Mapping[str, Any]) -> str:
     return command
 
 
-def _idle_options(spec: Mapping[str, Any]) -> list[str]:
+def _options_without_effect(spec: Mapping[str, Any]) -> list[str]:
     """Return the names of the options that had no effect."""
     cluster = parse_cluster(str(spec.get("cluster", SIMULATED)))
     nemeses = spec.get("nemesis") if spec.get("faults") is None else None  # a scenario has its faults written out

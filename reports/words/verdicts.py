@@ -39,7 +39,7 @@ from quorumquake.reports.words.leading import leading
 
 _NAME: Final = 60  # characters of a name from outside
 _SENTENCE: Final = 600  # characters of a sentence of an incident
-_NEMESES: Final = 3  # that the first line of a run names
+_NEMESES: Final = 3  # the most nemeses that the first line of a run names
 _PHRASE: Final = 300  # characters of an assumption
 
 
@@ -56,7 +56,7 @@ def headline(results: Results) -> str:
 
 
 def qualifying_words(results: Results) -> str:
-    """Return what no headline omits after its verdict: further crashes, who is to blame, and a permitted loss."""
+    """Return the words that follow the verdict in every headline: further crashes, the blame, and a permitted loss."""
     crashes = further_crashes(leading_anomaly(results), results.anomalies()) if _has_proof(results) else ""
     loss = results.permitted_loss()
     return crashes + culprit_words(results) + (loss and f"; {loss}")
@@ -109,7 +109,7 @@ def incident_words(results: Results) -> str:
 
 
 def incident_title(incident: Incident) -> str:
-    """Name the kind of an incident; if it is of no special kind, its anomaly."""
+    """Return the kind of an incident as a title. For the kind ``other``, return the heading of its first anomaly."""
     is_other = incident.kind == "other" and incident.anomalies
     title = describe_anomaly(incident.anomalies[0])[0] if is_other else incident.kind.replace("-", " ")
     return printable(upper_first(title), 2 * _NAME)

@@ -5,7 +5,7 @@ import { button, count, element } from "./text.js";
 
 /** @import { Data } from "./data.js" */
 
-const [TIED, UNKNOWN, NO_VERSION] = [1, 2, 3]; // `Place` in lives.py
+const [TIED, UNKNOWN, NO_VERSION] = [1, 2, 3]; // `RowCertainty` in lives.py
 const FIRST_ROWS = 14;
 const MORE_ROWS = 100;
 const FIRST_READERS = 10;
