@@ -1,1 +1,12 @@
-"""Commands that carry out many runs: with each seed, of a gate, in search of bugs, or to compare two versions."""
+"""What all commands with many runs share. Such a command is a ``Source`` of trials, and a view of their outcomes.
+
+Start at ``loop.py``, which gives trials to workers, and handles the limits, the signals and the saving of tallies.
+
+- ``trial.py`` turns a run into a ``RunOutcome``. ``harness/fuzz/trial.py`` does the same for programs.
+- ``batch.py`` is the source for a fixed list of trials: ``--seeds``, ``gate``, ``guarantees`` and ``past-bugs``.
+- ``workers.py`` provides local processes (``processes.py``) or the workers of dask.
+- ``job_plan.py`` and ``jobs.py`` divide one Docker engine into slots (``harness/system/slot.py``) for ``--jobs``.
+- ``tally.py`` has the saved state of a search, which ``--resume`` reads.
+
+``harness/core/finding.py`` defines a finding, and ``harness/check/findings.py`` derives the findings of a run.
+"""

@@ -37,7 +37,7 @@ OnEnd = Callable[[str, RunOutcome], None]
 
 
 class _Independent(Listed[RunOutcome]):
-    """Trials that go on although the process of one has failed."""
+    """A list of trials. If the process of a trial fails, that trial gets a failed outcome, and the others go on."""
 
     def record_loss(self, place: int, error: Exception) -> None:
         is_killed = isinstance(error, ProcessKilled)
@@ -50,9 +50,9 @@ def run_each(trials: Iterable[Trial], workers: Sequence[Worker], on_end: Callabl
 
 
 def workers_of(executor: Executor, slots: Sequence[Slot], capacity: int) -> list[Worker]:
-    """Return a worker for each slot; without slots, one that takes so many trials at a time."""
+    """Return a worker for each slot; without slots, a single worker that runs ``capacity`` trials at a time."""
     machine = Worker(executor, capacity)
-    return [SlotWorker(machine, each) for each in slots] or [machine]
+    return [SlotWorker(machine, slot) for slot in slots] or [machine]
 
 
 def run_trials(
@@ -64,9 +64,9 @@ def run_trials(
 
     Args:
         trials: the trials by name.
-        executor: decides how many of them run at a time.
+        executor: decides how many trials run at a time.
         on_end: called with the name and the outcome of each trial when it ends.
-        slots: if there are any, each gets one trial at a time.
+        slots: the slots of ``--jobs``, if any. Each slot runs one trial at a time.
     """
     names = list(trials)
     outcomes: dict[str, RunOutcome] = {}
@@ -133,7 +133,7 @@ def run_many(
         say(note)
     announce_notes([plan.cluster], [spec])
     if seeded:
-        specs = {f"{spec.workload}, seed {each.seed}": each for each in seeded}
+        specs = {f"{spec.workload}, seed {seeded_spec.seed}": seeded_spec for seeded_spec in seeded}
     else:
         specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
     slots = slots_for(list(specs.values()), jobs)
@@ -154,16 +154,16 @@ def _repetition(spec: RunSpec, number: int) -> RunSpec:
 
 def tested_words(specs: Sequence[RunSpec]) -> str:
     """Name the workloads of runs on one cluster, that cluster and its images: ``bank on a simulated cluster``."""
-    workloads = listed(list(dict.fromkeys(each.workload for each in specs)))
+    workloads = listed(list(dict.fromkeys(spec.workload for spec in specs)))
     return " on ".join(filter(None, (workloads, cluster_words(specs))))
 
 
 def cluster_words(specs: Sequence[RunSpec]) -> str:
-    """Name the cluster of these runs, with its images if they are ours; empty if nothing is known of it."""
+    """Name the cluster of these runs, with its images if the harness starts it; empty if it is unknown."""
     words = tested_cluster(specs[0].cluster).removeprefix(" on ")
     if not (docker := specs[0].docker):
         return words
-    tags = listed(list(dict.fromkeys(tag for each in specs for tag in each.releases)))
+    tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
     return f"{words} ({docker.kv_image} and {docker.pd_image} at {tags})"
 
 
@@ -180,9 +180,13 @@ def publish(
 
     ``tested`` and ``limits`` are as for ``write_for_ci``, and ``index`` is as for ``runs_screen``.
     """
-    code = write_for_ci(outcomes, junit_file, worst_code([each.code for each in outcomes.values()]), tested, limits)
+    code = write_for_ci(
+        outcomes, junit_file, worst_code([outcome.code for outcome in outcomes.values()]), tested, limits
+    )
     if output.format == "json":
-        entries = [{"name": name, **msgspec.to_builtins(each), "tested": tested} for name, each in outcomes.items()]
+        entries = [
+            {"name": name, **msgspec.to_builtins(outcome), "tested": tested} for name, outcome in outcomes.items()
+        ]
         show(as_json(entries))
     else:
         for name, outcome in outcomes.items():

@@ -35,7 +35,7 @@ class Demand(NamedTuple):
 
     @staticmethod
     def of(spec: RunSpec, clusters: int = 1, added_stores: int = 0) -> Demand:
-        """Return the demand of a trial in Docker that holds so many clusters at once."""
+        """Return the demand of a trial in Docker that holds ``clusters`` clusters at once."""
         servers = spec.docker
         assert servers is not None
         nodes, stores = servers.pd + servers.kv + added_stores, servers.kv + added_stores
@@ -51,12 +51,12 @@ class Demand(NamedTuple):
 
     @staticmethod
     def largest(demands: Iterable[Demand]) -> Demand:
-        """Return a demand that covers each of these, which have the same subnet."""
+        """Return the smallest demand that covers all ``demands``. They must have the same subnet."""
         return Demand._make(map(max, zip(*demands, strict=True)))
 
 
 class JobPlan(NamedTuple):
-    """A slot for each job, and the plan in one line. A single job has no slot, but the whole machine."""
+    """A slot for each job, and the plan in one line. A single job has no slot: it gets the whole machine."""
 
     slots: tuple[Slot, ...]
     sentence: str
@@ -68,7 +68,7 @@ class JobPlan(NamedTuple):
 
 
 def plan_jobs(capacity: Capacity, demand: Demand, asked: int = AUTO_JOBS, most: float = MOST_JOBS) -> JobPlan:
-    """Divide an engine among the ``asked`` number of jobs, or among as many as fit, but among ``most`` at most.
+    """Divide an engine among the ``asked`` number of jobs, or among as many as fit. ``most`` limits both numbers.
 
     Raises:
         UsageError: the subnet is too small for the asked number.
@@ -80,17 +80,22 @@ def plan_jobs(capacity: Capacity, demand: Demand, asked: int = AUTO_JOBS, most: 
         (capacity.memory // demand.memory, "the memory allows"),
         (subnets, "the subnet allows"),
         (MOST_JOBS if capacity.can_pin else 1, "an engine without cpusets allows"),
-        key=lambda each: each[0],
+        key=lambda bound: bound[0],
     )
     jobs = int(max(min(asked or fitting, most), 1))
-    why = "as --jobs asks" if jobs == asked else f"{limit} no more" if jobs >= fitting and not asked else ""
+    if jobs == asked:
+        why = "as --jobs asks"
+    elif jobs >= fitting and not asked:
+        why = f"{limit} no more"
+    else:
+        why = ""
     free = f" and {amount(capacity.memory)} of free memory" if capacity.memory else ""
     engine = f"{cores:g} core{'' if cores == 1 else 's'}{free}"
     if jobs == 1:
         return JobPlan((), "; ".join(filter(None, (f"1 job at a time on {engine}", why))))
     if jobs > subnets:
         raise UsageError(f"subnet {demand.subnet} is too small for {jobs} jobs: give a larger one, or fewer --jobs")
-    size = len(capacity.cores) // jobs if capacity.can_pin else 0  # all get equally many, so that runs compare
+    size = len(capacity.cores) // jobs if capacity.can_pin else 0  # all get equally many, so runs are comparable
     share, memory = round(min(cores / jobs, size or math.inf), 2), capacity.memory // jobs
     common = Slot(jobs, (), share, capacity.is_local, memory, demand.subnet, disk=capacity.disk)
     slots = tuple(
@@ -116,12 +121,12 @@ def _most_subnets(capacity: Capacity, demand: Demand) -> int:
 
 
 def _subnets(capacity: Capacity, demand: Demand, jobs: int) -> list[str]:
-    """Return a subnet for each job. The user's is divided, because its neighbours may be real networks."""
+    """Return a subnet for each job. The jobs divide a subnet that the user gave: its neighbours may be in use."""
     if _is_default(demand):
         return _free_subnets(capacity)[:jobs]
-    return [str(each) for each in ipaddress.IPv4Network(demand.subnet).subnets((jobs - 1).bit_length())][:jobs]
+    return [str(subnet) for subnet in ipaddress.IPv4Network(demand.subnet).subnets((jobs - 1).bit_length())][:jobs]
 
 
 def _free_subnets(capacity: Capacity) -> list[str]:
-    used = [ipaddress.IPv4Network(each, strict=False) for each in capacity.subnets]
-    return [str(each) for each in _BENCHMARKS.subnets(new_prefix=24) if not any(map(each.overlaps, used))]
+    used = [ipaddress.IPv4Network(subnet, strict=False) for subnet in capacity.subnets]
+    return [str(subnet) for subnet in _BENCHMARKS.subnets(new_prefix=24) if not any(map(subnet.overlaps, used))]

@@ -21,14 +21,14 @@ from quorumquake.reports.terminal.console import as_json, say, show
 def plan_machines(
     machines: Sequence[Worker], demand: Demand, asked: int, trials: float = math.inf, *, dry_run: bool = False
 ) -> dict[Worker, JobPlan]:
-    """Return the plan of each machine for a search with so many trials. Raises like ``plan_jobs``."""
+    """Return the plan of each machine for a search of ``trials`` trials. Raises like ``plan_jobs``."""
     most = trials if math.isinf(trials) else math.ceil(trials / len(machines))
     plans: dict[Worker, JobPlan] = {}
     measure = _estimate_capacity if dry_run else measure_capacity
-    for machine, future in [(each, each.submit(measure)) for each in machines]:
+    for machine, future in [(machine, machine.submit(measure)) for machine in machines]:
         try:
             slots, sentence = plan_jobs(machine.result(future), demand, asked, min(most, machine.most_jobs))
-        except EnvironmentFailure as failure:  # its rounds show whether the machine is of any use
+        except EnvironmentFailure as failure:  # the rounds will show whether the machine works at all
             slots, sentence = (), f"1 job at a time, because the engine cannot be measured: {failure}"
         if machine.address:
             threads = "; the worker has no more threads" if (len(slots) or 1) == machine.most_jobs else ""
@@ -61,7 +61,7 @@ def show_plans(plans: Mapping[Worker, JobPlan], output_format: str) -> ExitCode:
 
 
 def side_by_side(plans: Mapping[Worker, JobPlan]) -> list[Worker]:
-    """Say the plans, and return a worker for each job."""
+    """Print the plans, and return a worker for each job."""
     workers: list[Worker] = []
     for machine, plan in plans.items():
         say(plan.sentence)
@@ -70,7 +70,7 @@ def side_by_side(plans: Mapping[Worker, JobPlan]) -> list[Worker]:
 
 
 def slots_for_runs(specs: Sequence[RunSpec], asked: int) -> tuple[Slot, ...]:
-    """Return the slots for these runs, of which there is at least one, and say the plan.
+    """Return the slots for these runs, and print the plan. ``specs`` must not be empty.
 
     Raises:
         UsageError: the runs have no clusters of their own, or their subnet is too small.

@@ -22,7 +22,7 @@ _SAVE_EVERY_S: Final = 1.0
 
 
 class Limits(NamedTuple):
-    """When no further trial begins. They count from the start of the loop, also if the search is a continued one."""
+    """The limits after which no trial begins. They count from the start of the loop, also in a resumed search."""
 
     trials: float = math.inf
     time_s: float = math.inf
@@ -35,20 +35,20 @@ UNLIMITED: Final = Limits()
 class Counted(Enum):
     """How a trial counts for the limits."""
 
-    NOT = auto()  # it did not take place
+    NOT = auto()  # the trial did not take place
     ENDED = auto()
     FOUND = auto()
 
 
 class WorkerFailure(EnvironmentFailure):
-    """A worker must get no further trial."""
+    """A worker has failed, so the loop must give it no further trial."""
 
 
 class Source(ABC, Generic[R]):
     """A command's part of a campaign: it draws the trials, and records their outcomes of the type ``R``.
 
     Attributes:
-        in_order: whether it needs the outcomes in the order of the trials, so that timing cannot change its result.
+        in_order: whether the source needs the outcomes in the order of the trials, so timing cannot affect it.
         batch: the time limit ends the campaign only after a multiple of this many trials.
     """
 
@@ -57,14 +57,14 @@ class Source(ABC, Generic[R]):
 
     @abstractmethod
     def draw(self, worker: Worker) -> Callable[[], R] | None:
-        """Return the next trial, for this worker; None if there is none until a running one has ended."""
+        """Return the next trial, for this worker; None if the worker must wait until a running trial has ended."""
 
     @abstractmethod
     def record(self, place: int, outcome: R, worker: Worker) -> Counted:
         """Record the outcome of the trial that this loop drew at ``place``, from 0. It may raise WorkerFailure."""
 
     def record_loss(self, place: int, error: Exception) -> None:
-        """Handle a trial that its worker could not carry out. By default, this gives the worker up."""
+        """Handle a trial that its worker could not carry out. By default, the loop then stops using the worker."""
         del place
         is_ours = isinstance(error, QuorumquakeError)
         raise WorkerFailure(str(error) if is_ours else f"a worker cannot carry out a run: {error}")
@@ -79,7 +79,7 @@ def carry_out(
     limits: Limits = UNLIMITED,
     must_stop: Callable[[], bool] = is_stopping,
 ) -> bool:
-    """Carry out trials until the source has none, or a limit is reached. Return whether they were stopped before.
+    """Carry out trials until the source has none, or a limit is reached. Return whether they were interrupted.
 
     Raises:
         EnvironmentFailure: no worker is left, or the tally cannot be written.
@@ -121,7 +121,7 @@ class _Loop(Generic[R]):
         self._must_stop = must_stop
         self._deadline = time.monotonic() + limits.time_s
         self._running: dict[int, tuple[Worker, Future[R]]] = {}  # by place, the oldest first
-        self._waiting: set[Worker] = set()  # the source has no trial for them until a running one has ended
+        self._waiting: set[Worker] = set()  # workers that get no trial until a running trial has ended
         self._drawn = 0
         self._counted: Counter[Counted] = Counter()
         self._was_stopped = False
@@ -174,7 +174,7 @@ class _Loop(Generic[R]):
         try:
             self._record(place)
         except WorkerFailure as failure:
-            self._workers = [each for each in self._workers if each is not worker]
+            self._workers = [other for other in self._workers if other is not worker]
             if not self._workers:
                 raise
             say(f"going on without {worker.name}: {failure}")

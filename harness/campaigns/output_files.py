@@ -9,7 +9,7 @@ from quorumquake.reports.terminal.console import say
 
 
 def try_writing(write: Callable[[], object], code: ExitCode) -> ExitCode:
-    """Call ``write``, and return ``code``. If it fails, print why, and return the worse of that and ENVIRONMENT."""
+    """Call ``write``, and return ``code``. After a failure, print why, and return at least ENVIRONMENT."""
     try:
         write()
     except (EnvironmentFailure, OSError) as error:

@@ -2,7 +2,7 @@
 
 A ``ProcessPoolExecutor`` can wait for ever if a process dies after tasks were cancelled, or if a signal interrupts its
 shutdown. Here each task has a thread of this program, which starts a process or takes an idle one, and waits for its
-answer. A signal breaks nothing off: it sets an event, and the threads look at it ten times a second.
+answer. A signal interrupts no code: it sets an event, which the threads check ten times a second.
 
 This is our own code, because pebble and loky leave a run going, with its faults, if this program is killed.
 """
@@ -34,7 +34,7 @@ from quorumquake.reports.terminal.console import say
 R = TypeVar("R")
 
 _PATIENCE_S: Final = 7.0
-_LIMIT_S: Final = 60  # after a signal; then SIGALRM ends the program, whose output perhaps has no reader
+_LIMIT_S: Final = 60  # from a signal until SIGALRM ends the program, which may be blocked on its output
 _TICK_S: Final = 0.1
 _REPEAT_S: Final = 2.0  # a run does not see a signal that comes between two of its steps
 _BLOCK: Final = 1 << 16  # bytes
@@ -73,7 +73,7 @@ def _watch_signals(limit_s: int) -> None:
 
 
 def _ignore(number: int, frame: FrameType | None) -> None:
-    """Do nothing. Unlike SIG_IGN, this does not pass on to programs that this one starts."""
+    """Do nothing. Unlike SIG_IGN, this handler is not inherited by child programs."""
 
 
 @contextmanager
@@ -87,13 +87,13 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S, jobs: int = 1
     Args:
         simulated: whether the runs are simulated. A run on a real cluster may take any time to remove its faults.
         patience_s: how long a simulated run may take to end when it is stopped.
-        jobs: how many real runs it takes at a time. With several, each task must be ``InSlot``.
+        jobs: how many real runs the executor runs at a time. With several, each task must be ``InSlot``.
     """
     _watch_signals(_LIMIT_S if simulated else 0)
     workers = (os.cpu_count() or 1) if simulated else jobs
     with _ProcessExecutor(workers, patience_s if simulated else math.inf) as executor:
         yield executor
-    if _announcing.acquire(timeout=_PATIENCE_S):  # the end of the program would cut that message off
+    if _announcing.acquire(timeout=_PATIENCE_S):  # wait until the message "stopping" is printed
         _announcing.release()
 
 
@@ -163,7 +163,7 @@ class _ProcessExecutor(ThreadPoolExecutor):
             worker.connection.sendall(frame(task))
             while kill_at is None or time.monotonic() < kill_at:
                 if kill_at is None and self._must_stop():
-                    worker.connection.shutdown(socket.SHUT_WR)  # it can still answer
+                    worker.connection.shutdown(socket.SHUT_WR)  # the worker can still answer
                     kill_at = time.monotonic() + self._patience_s
                 if answers := worker.receive(_TICK_S):
                     return answers[0]

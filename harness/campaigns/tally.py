@@ -1,4 +1,4 @@
-"""What all searches keep in their folders, so that ``--resume`` can continue them."""
+"""The tally: the state that every search saves in its folder, so that ``--resume`` can continue the search."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TALLY: Final = "tally.json"
 ROUNDS: Final = "rounds"
 RUNS_IN_MEMORY: Final = "simulated"
 PROGRAMS: Final = "programs"
-_MAY_CHANGE: Final = ("known", "only-new", "subnet", "debug-info")  # with --resume; the trials stay comparable
+_MAY_CHANGE: Final = ("known", "only-new", "subnet", "debug-info")  # --resume may change these options
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -42,7 +42,7 @@ class Tally(msgspec.Struct):
     Attributes:
         workload: the workload of all trials; None if the search draws it, or has none.
         given: the options that the user has fixed for all trials.
-        drawn: how far the search has drawn; a continued one draws what follows.
+        drawn: how many trials the search has drawn; a resumed search continues from there.
     """
 
     seed: Count
@@ -55,7 +55,7 @@ T = TypeVar("T", bound=Tally)
 
 
 class _Kind(msgspec.Struct):
-    seed: int  # which the tally of ``soak`` lacks
+    seed: int  # required, so that the tally of ``soak``, which has no seed, does not match
     search: str = ROUNDS
 
 
@@ -66,7 +66,7 @@ def kind_of_search(folder: Path) -> str:
 
 
 def cluster_to_continue(folder: Path, typed: str | None) -> str:
-    """Return the cluster on which ``explore`` continues a search. Raise a UsageError if it is not the typed one."""
+    """Return the cluster on which ``explore`` continues a search. Raise a UsageError if ``typed`` names another."""
     kind = kind_of_search(folder)
     if kind == PROGRAMS:
         raise UsageError(f"{folder} has a search for programs: continue it with `quorumquake fuzz --resume`")
@@ -77,7 +77,7 @@ def cluster_to_continue(folder: Path, typed: str | None) -> str:
 
 
 def search_folder_at(path: Path) -> Path | None:
-    """Return the folder of the search that ``path`` names, or a finding of ``fuzz`` in it; None if there is none."""
+    """Return the folder of a search, given its path or that of a ``fuzz`` finding in it; None for any other path."""
     folder = path.parent if path.name in (TALLY, FUZZ_RESULT, "program.json") and path.is_file() else path
     if folder.is_dir() and folder.resolve().name.startswith("finding-"):
         folder = Path(os.path.normpath(folder / ".."))
@@ -102,7 +102,7 @@ def write_tally(folder: Path, tally: Tally) -> None:
 
 
 def with_release(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options of a search with the release of its new servers, so that a later default cannot change it."""
+    """Add the default ``version`` to the options of a search with new servers, so that a resumed search keeps it."""
     has_servers = cluster_in({"cluster": NEW_IN_DOCKER, **given}).new_servers
     return {"version": SERVERS["version"].default, **given} if has_servers else dict(given)
 
@@ -112,7 +112,7 @@ def continued(
 ) -> T:
     """Read a tally for ``--resume``, with the options in ``fixed`` as the search had them.
 
-    A folder may be somebody else's, so it can neither start a program nor aim the search at a running cluster.
+    The folder is not trusted, so its tally can neither start a program nor aim the search at a running cluster.
 
     Raises:
         UsageError: the tally is missing or damaged, or the command line contradicts it.
@@ -140,7 +140,7 @@ def continued(
 
 
 def new_folder(seed: int, typed: Mapping[str, Any]) -> Path:
-    """Create the folder of ``explore`` below ``--out``, as the latest one. Raises EnvironmentFailure."""
+    """Create the folder of ``explore`` below ``--out``, and point ``latest`` to it. Raises EnvironmentFailure."""
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "explore", f"seed{seed}").path
     make_latest_beside(folder)
     return folder

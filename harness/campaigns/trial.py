@@ -1,4 +1,4 @@
-"""A trial is a run, or programs of ``fuzz`` on a cluster. Whatever happens to it becomes an outcome with findings."""
+"""A trial is a run, or programs of ``fuzz`` on a cluster. Every trial, even a failed one, returns an outcome."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Trial(ABC):
     """One attempt to break a promise. It is picklable, so any worker can call it."""
 
     def __call__(self) -> RunOutcome:
-        """Carry it out. Whatever fails becomes a part of the outcome, and so does an interruption."""
+        """Carry out the trial. An error or an interruption becomes the outcome, and is not raised."""
         begun = time.monotonic()
         try:
             outcome = self.carry_out()
@@ -59,7 +59,7 @@ class Trial(ABC):
 
     @abstractmethod
     def carry_out(self) -> RunOutcome:
-        """Carry it out, or raise the error that prevents that."""
+        """Carry out the trial. Unlike ``__call__``, this method may raise any error."""
 
     def failed(self, error: Exception) -> RunOutcome:
         """Return the outcome after an error."""
@@ -67,7 +67,7 @@ class Trial(ABC):
 
 
 def failed_outcome(error: Exception, heading: str = "The run did not begin") -> RunOutcome:
-    """Return the outcome of a trial that an error kept from its verdict."""
+    """Return the outcome of a trial that has no verdict because of ``error``."""
     text, code = describe(error)
     return RunOutcome(code, "", heading, text, findings=[failure_finding(text)])
 
@@ -94,8 +94,8 @@ class RunTrial(Trial):
         versions = facts.get("database") or facts.get("versions", "")
         text = "" if results.valid is False and finished.failure.startswith(EARLY_STOPS) else finished.failure
         if not text and results.anomalies():
-            told = incident_summary(results) if incident_words(results) else ""
-            text = f"{told} {first_finding(results)}".lstrip()
+            incidents = incident_summary(results) if incident_words(results) else ""
+            text = f"{incidents} {first_finding(results)}".lstrip()
         return RunOutcome(
             code=finished.code,
             folder=str(finished.folder.path),
@@ -128,7 +128,7 @@ def _info_errors(finished: Finished) -> dict[str, int]:
 
 @dataclass(frozen=True)
 class SimulatedTrial(Trial):
-    """A simulated run that leaves no folder. It has at most one finding, and none if it only fell short of a verdict.
+    """A simulated run that leaves no folder. It has at most one finding, and none if it only tested too little.
 
     Its measures are the numbers of ``operations`` and of ``unknown`` outcomes.
     """
@@ -146,15 +146,15 @@ class SimulatedTrial(Trial):
         findings = [] if only_falls_short(verdicts, results.asked) else findings_of(results)[:1]
         if valid is not False and (mistake := _mistake_in(history)):
             raise UsageError(mistake)
-        of_clients = history.type[history.process >= 0]
-        counts = {"operations": of_clients == INVOKE_CODE, "unknown": of_clients == INFO_CODE}
+        client_types = history.type[history.process >= 0]
+        counts = {"operations": client_types == INVOKE_CODE, "unknown": client_types == INFO_CODE}
         return RunOutcome(
             code_of(valid),
             folder="",
             headline="",
             summary=_summary_of(results, findings[0]) if findings else "",
             faults=dict(Counter(fault.kind for fault in faults_of(history) if fault.verified)),
-            measures={name: int(each.sum()) for name, each in counts.items()},
+            measures={name: int(mask.sum()) for name, mask in counts.items()},
             findings=findings,
             states=dict(facilities_of(plan.cluster).reached),
         )

@@ -25,7 +25,7 @@ R = TypeVar("R")
 TICK_S: Final = 0.2
 MANY: Final = max(50, 2 * (os.cpu_count() or 1))  # tasks for an executor that decides itself how many run at a time
 _ANSWER_S: Final = 10
-_LOOK_EVERY_S: Final = 2.0  # whether a worker still exists
+_CHECK_EVERY_S: Final = 2.0  # whether a worker still exists
 _FIRST_WORKER_S: Final = 30  # workers that start together with their scheduler need a moment
 
 _stops: dict[str, threading.Event] = {}  # in a worker of dask: the event that stops each search's tasks
@@ -39,9 +39,9 @@ class Worker:
     """Carries out tasks by an executor of this machine.
 
     Attributes:
-        capacity: how many tasks it takes at a time.
+        capacity: how many tasks the worker runs at a time.
         address: the address of a dask worker; empty for this machine.
-        most_jobs: into how many slots it can be divided.
+        most_jobs: the largest number of slots that the worker can have.
     """
 
     address = ""
@@ -53,7 +53,7 @@ class Worker:
 
     @property
     def name(self) -> str:
-        """Its name in a message."""
+        """The name of the worker in messages."""
         return self.address
 
     def submit(self, task: Callable[[], R]) -> Future[R]:
@@ -103,7 +103,7 @@ class SlotWorker(Worker):
 
     @property
     def name(self) -> str:
-        """Its name in a message."""
+        """The name of the job in messages."""
         return " on ".join(filter(None, (f"the job in {self._slot.subnet}", self.address)))
 
     def submit(self, task: Callable[[], R]) -> Future[R]:
@@ -130,7 +130,7 @@ class _DaskPool(Worker):
 
     def poll(self, future: Future[R]) -> R | None:
         if not future.done():
-            self._attend()
+            self._check_running_task()
         try:
             return super().poll(future)
         except _Stopped:
@@ -138,7 +138,7 @@ class _DaskPool(Worker):
         except CancelledError:
             raise EnvironmentFailure(self._no_scheduler) from None
 
-    def _attend(self) -> None:
+    def _check_running_task(self) -> None:
         """Check on a running task. A signal ends the wait at once, because the run is only simulated."""
         if is_stopping():
             raise KeyboardInterrupt
@@ -153,7 +153,7 @@ class _DaskMachine(_DaskPool):
         self.most_jobs = client.nthreads().get(address, 1)  # each job waits in a thread
         self._client = client
         self._token = secrets.token_hex(8)
-        self._next_look = 0.0
+        self._next_check = 0.0
 
     def submit(self, task: Callable[[], R]) -> Future[R]:
         token = self._token
@@ -165,9 +165,9 @@ class _DaskMachine(_DaskPool):
             if self._client.status == "running" and self.address in self._client.nthreads():
                 self._client.run(_stop, self._token, workers=[self.address])
 
-    def _attend(self) -> None:
+    def _check_running_task(self) -> None:
         """Pass a signal on, and raise an EnvironmentFailure if the worker has left: its task would wait for ever."""
-        if time.monotonic() < self._next_look:
+        if time.monotonic() < self._next_check:
             return
         try:
             addresses = self._client.nthreads()
@@ -177,11 +177,11 @@ class _DaskMachine(_DaskPool):
             raise EnvironmentFailure(f"the worker {self.address} has disappeared")
         if is_stopping():
             self.stop()
-        self._next_look = time.monotonic() + _LOOK_EVERY_S
+        self._next_check = time.monotonic() + _CHECK_EVERY_S
 
 
 class _Stopped(Exception):
-    """Stands for a KeyboardInterrupt in a worker of dask, which that exception would end."""
+    """Replaces a KeyboardInterrupt in a worker of dask, because a KeyboardInterrupt would end the worker."""
 
 
 def _call(task: Callable[[], R]) -> R:
@@ -212,19 +212,19 @@ def workers(scheduler: str = "", *, simulated: bool) -> Iterator[Sequence[Worker
         EnvironmentFailure: dask is not installed, or the scheduler does not answer, or has no worker for real trials.
     """
     with contextlib.ExitStack() as stack:
-        of_dask: list[Worker] = []
+        dask_workers: list[Worker] = []
         if scheduler:
             client = _connect(scheduler)
             stack.callback(client.close, timeout=_FIRST_WORKER_S)
             if simulated:
-                of_dask.append(_DaskPool(client.get_executor(pure=False), MANY, scheduler))
+                dask_workers.append(_DaskPool(client.get_executor(pure=False), MANY, scheduler))
             else:
                 for machine in _machines_of(client, scheduler):
                     stack.callback(machine.stop)
-                    of_dask.append(machine)
+                    dask_workers.append(machine)
         # From here on, signals set ``is_stopping``.
         executor = stack.enter_context(processes(simulated=simulated, patience_s=0, jobs=MOST_JOBS))
-        yield of_dask or [Worker(executor, MANY if simulated else 1)]
+        yield dask_workers or [Worker(executor, MANY if simulated else 1)]
 
 
 def _machines_of(client: Any, scheduler: str) -> list[_DaskMachine]:

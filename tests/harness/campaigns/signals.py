@@ -79,7 +79,7 @@ def interrupt(folder: Path, chance: Random) -> Ended:
     numbers = [chance.choice((signal.SIGINT, signal.SIGTERM)) for _ in range(chance.choice((1, 2, 3, 10)))]
     to_all = chance.random() < 0.5
     gap_s = chance.choice((0, 0.001, 0.03, 0.3))
-    names = " ".join(each.name for each in numbers)
+    names = " ".join(number.name for number in numbers)
     planned = f"after {lines} lines and {wait_s:.3f} s, {gap_s:g} s apart{', to all' * to_all}: {names}"
     program = start(folder, command.split())
     while not _handles_sigterm(program.pid):

@@ -39,8 +39,8 @@ def fuzzed(tmp_path):
     ]
     result.locate(tmp_path / "round1")
     (tmp_path / "round1").mkdir()
-    for each in result.findings:
-        write_finding(each, own_cluster=True, keyspace="")
+    for finding in result.findings:
+        write_finding(finding, own_cluster=True, keyspace="")
     result.conclude((), client_ended=False)
     write_result(tmp_path / "round1", result)
     return result
@@ -58,7 +58,9 @@ def order_in(text):
 
 
 def listed_in(screen):
-    return [" ".join(each.split()) for each in re.findall(r"^(?:new|known): +(.*(?:\n {12}.*)*)", screen, re.MULTILINE)]
+    return [
+        " ".join(entry.split()) for entry in re.findall(r"^(?:new|known): +(.*(?:\n {12}.*)*)", screen, re.MULTILINE)
+    ]
 
 
 @pytest.mark.parametrize("details", [False, True])
@@ -66,15 +68,15 @@ def listed_in(screen):
 def test_each_finding_has_a_sentence_and_the_shortest_of_an_anomaly_leads(fuzzed, tmp_path, search, details):
     findings = outcome_of_programs(fuzzed).findings
     if search == "older tally":
-        findings = [Finding(each.name, each.signature, each.summary, each.program) for each in findings]
+        findings = [Finding(finding.name, finding.signature, finding.summary, finding.program) for finding in findings]
     summary = resumed(tmp_path, findings)
     screen = fuzz_text(fuzzed, details=details) if search == "fuzz" else rounds_text(summary, details=details)
     listed = "\n".join(listed_in(screen))
     assert order_in(listed) == order_in(screen) == IN_ORDER
     assert ("[" in listed, "More words" in listed, listed.count("wrong-snapshot")) == (False, False, 3)
     assert "finding-3" in re.search("repeat:.*", screen)[0]
-    assert {each["signature"] for each in json.loads(as_json(summary))["findings"]} == {
-        each.signature for each in fuzzed.findings
+    assert {finding["signature"] for finding in json.loads(as_json(summary))["findings"]} == {
+        finding.signature for finding in fuzzed.findings
     }
 
 
@@ -88,7 +90,7 @@ def test_a_full_screen_cuts_the_sentences_and_keeps_the_known_bugs(tmp_path):
     bug = Recognition("a-bug", "a title", "https://example.org/1", "v8.5.4", "matches", fixed_in=("v7.5.6", "v8.5.2"))
     findings = [Finding(f"anomaly-{number}", "", "it is " + "very " * 30, recognised=bug) for number in range(9)]
     screen = rounds_text(resumed(tmp_path, findings))
-    assert [("very" in each, bug.brief in each) for each in listed_in(screen)] == [(True, True)] * 9
+    assert [("very" in entry, bug.brief in entry) for entry in listed_in(screen)] == [(True, True)] * 9
     assert all(len(line) <= 80 for line in screen.splitlines() if str(tmp_path) not in line)
 
 
@@ -109,8 +111,8 @@ def test_each_issue_has_its_own_title_and_a_paragraph_that_begins_with_its_findi
     assert guarded(lambda: invoke(["bug-report", str(tmp_path / below)])) == 0
     printed = capsys.readouterr()
     *paragraphs, _ = printed.err.split("\n\n")
-    assert [order_in(each.splitlines()[0]) for each in paragraphs] == [[each] for each in IN_ORDER]
-    assert ["same anomaly as report 1" in each for each in paragraphs] == [False, True, True, False]
+    assert [order_in(paragraph.splitlines()[0]) for paragraph in paragraphs] == [[name] for name in IN_ORDER]
+    assert ["same anomaly as report 1" in paragraph for paragraph in paragraphs] == [False, True, True, False]
 
     titles = re.findall("suggested title: (.*)", printed.err)
     assert len(set(titles)) == len(FOUND)

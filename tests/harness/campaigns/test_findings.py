@@ -90,10 +90,10 @@ def fuzz_with(*exits, has_program, entries=()):
 
 
 def searched(*findings):
-    codes = [ExitCode.UNKNOWN if each[0].name == "unknown" else ExitCode.ANOMALY for each in findings]
+    codes = [ExitCode.UNKNOWN if of_round[0].name == "unknown" else ExitCode.ANOMALY for of_round in findings]
     rounds = [
-        Round(at + 1, Recipe("bank", 1, sort="guided"), codes[at], each, only_fell_short=True)
-        for at, each in enumerate(findings)
+        Round(at + 1, Recipe("bank", 1, sort="guided"), codes[at], of_round, only_fell_short=True)
+        for at, of_round in enumerate(findings)
     ]
     return summarise_search(Path("search"), RoundsTally(1, None, {}, rounds=rounds), ExitCode.ANOMALY)
 
@@ -102,11 +102,11 @@ def searched(*findings):
 @pytest.mark.parametrize(("last", "findings"), [({}, 1), ({"line": 20}, 2), ({"message": "no lease"}, 2)])
 def test_one_panic_is_one_finding_in_every_campaign(log, last, findings):
     exits = [exit_of(1, log(1)), exit_of(2, log(2)), exit_of(3, log(3, **last))]
-    runs = [run_with(each) for each in exits]
+    runs = [run_with(exit_) for exit_ in exits]
     assert len(anomalies_by_sort(run_with(*exits))) == findings  # shrink
 
     seeds = {
-        str(at): RunOutcome(ExitCode.ANOMALY, "", "", "", findings=findings_of(each)) for at, each in enumerate(runs)
+        str(at): RunOutcome(ExitCode.ANOMALY, "", "", "", findings=findings_of(run)) for at, run in enumerate(runs)
     }
     assert runs_text(seeds, ExitCode.ANOMALY).count("new: ") == findings
 
@@ -114,7 +114,7 @@ def test_one_panic_is_one_finding_in_every_campaign(log, last, findings):
     assert len(fuzzed.listed()) == len(ET.fromstring(junit(outcomes_of(fuzzed))).findall("*/failure")) == findings
 
     programs = [fuzz_with(exits[1], has_program=True), fuzz_with(exits[2], has_program=False)]
-    summary = searched(findings_of(runs[0]), *(outcome_of_programs(each).findings for each in programs))
+    summary = searched(findings_of(runs[0]), *(outcome_of_programs(program).findings for program in programs))
     assert len(summary.findings) == findings
 
 
@@ -141,7 +141,7 @@ def test_a_known_bug_does_not_hide_a_new_anomaly_of_the_same_run():
         *(Anomaly(name, [], "") for name in ("G0", "G1a")),
     ]
     found = findings_of(Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, anomalies)]))
-    assert [(each.name, each.recognised) for each in found] == [("stale-read", KNOWN), ("G0", None)]
+    assert [(finding.name, finding.recognised) for finding in found] == [("stale-read", KNOWN), ("G0", None)]
 
 
 @pytest.mark.usefixtures("true_sentences")

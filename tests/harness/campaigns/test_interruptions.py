@@ -57,7 +57,7 @@ def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path)
     github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(summary)}
     code, output, errors = stop_after(tmp_path, "anomaly", *command, "--details", **github)
     assert code == ExitCode.ANOMALY, errors
-    codes = [each["code"] for each in json.loads(output)]
+    codes = [outcome["code"] for outcome in json.loads(output)]
     assert len(codes) == RUNS
     assert set(codes) == {ExitCode.ANOMALY, ExitCode.INTERRUPTED}
     suite = ET.parse(tmp_path / "junit.xml").getroot()

@@ -50,14 +50,14 @@ def test_the_scarcest_resource_decides_and_is_named(capacity, demand, jobs, why)
 
 def test_there_are_no_more_jobs_than_trials_and_they_get_all_cores():
     for asked in (0, 8):
-        assert [len(each.cores) for each in plan_jobs(engine(64), USUAL, asked, most=2).slots] == [32, 32]
+        assert [len(slot.cores) for slot in plan_jobs(engine(64), USUAL, asked, most=2).slots] == [32, 32]
 
 
 def test_the_option_overrides_the_plan_with_a_warning():
     plan = plan_jobs(engine(2, 6), USUAL, 2)
-    assert [each.cores for each in plan.slots] == [(0,), (1,)]
+    assert [slot.cores for slot in plan.slots] == [(0,), (1,)]
     assert all(words in plan.sentence for words in ("as --jobs asks", "may be unknown", "memory may not suffice"))
-    assert [each.cores for each in plan_jobs(engine(2), USUAL, 3).slots] == [(), (), ()]
+    assert [slot.cores for slot in plan_jobs(engine(2), USUAL, 3).slots] == [(), (), ()]
     assert "may" not in plan_jobs(engine(4), USUAL, 2).sentence
     assert not plan_jobs(engine(64), USUAL, 1).slots
     with pytest.raises(UsageError, match=r"198\.19\.7\.0/24 is too small for 9 jobs"):
@@ -70,20 +70,20 @@ def test_jobs_share_no_core_and_no_address_even_in_lockstep(demand, jobs):
     taken = ("198.18.0.0/23", "198.18.3.128/25")
     capacity = Capacity((2, 10, 3, 11, *range(20, 33)), 100 * GB, subnets=taken)
     slots = plan_jobs(capacity, demand, jobs).slots
-    cores = [core for each in slots for core in each.cores]
+    cores = [core for slot in slots for core in slot.cores]
     assert len(cores) == len(set(cores) & set(capacity.cores)) == 17 // jobs * jobs
     assert slots[0].cores[:2] == (2, 10)  # hyperthreads stay together
     halves = servers_of(spec(subnet=demand.subnet).docker, "v8.5.7")
-    networks = [IPv4Network(each.own_subnet(half.subnet)) for each in slots for half in halves]
+    networks = [IPv4Network(slot.own_subnet(half.subnet)) for slot in slots for half in halves]
     assert not any(a.overlaps(b) for a, b in itertools.combinations([*networks, *map(IPv4Network, taken)], 2))
-    assert all(2 * each.num_addresses >= demand.addresses for each in networks)
-    assert all(each.subnet_of(IPv4Network(OWN.subnet if demand is OWN else "198.18.0.0/15")) for each in networks)
-    assert [each.own_subnet(demand.subnet) for each in slots] == [each.subnet for each in slots]
+    assert all(2 * network.num_addresses >= demand.addresses for network in networks)
+    assert all(network.subnet_of(IPv4Network(OWN.subnet if demand is OWN else "198.18.0.0/15")) for network in networks)
+    assert [slot.own_subnet(demand.subnet) for slot in slots] == [slot.subnet for slot in slots]
 
 
 def test_the_demand_counts_the_second_cluster_the_debug_information_and_the_preload():
     usual, kept = spec(), spec(**{"debug-info": "keep"})
-    alone, both = (Demand.of_round(spec(kv=5), in_lockstep=each) for each in (False, True))
+    alone, both = (Demand.of_round(spec(kv=5), in_lockstep=in_lockstep) for in_lockstep in (False, True))
     assert both.memory > alone.memory
     assert both.addresses > alone.addresses
     assert Demand.of(kept).memory > Demand.of(usual).memory + 5 * GB

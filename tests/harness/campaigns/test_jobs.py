@@ -33,7 +33,10 @@ LARGE = Capacity(tuple(range(16)), 100 * GB, is_local=False)
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        *((f"explore --cluster docker --jobs {each}", "from 1 to 256, or auto") for each in ("0", "257", "1.5", "all")),
+        *(
+            (f"explore --cluster docker --jobs {value}", "from 1 to 256, or auto")
+            for value in ("0", "257", "1.5", "all")
+        ),
         ("run bank --cluster docker --seeds 1-2 --jobs=-1", "from 1 to 256, or auto"),
         ("gate gate.toml --jobs=", "from 1 to 256, or auto"),
         ("explore bank --jobs 2", "--jobs needs --cluster docker"),
@@ -64,14 +67,14 @@ def test_each_machine_has_its_own_plan_and_one_that_cannot_be_measured_keeps_a_j
     machines[1].address, machines[1].most_jobs = "tcp://b", 2
     with executor:
         plans = jobs.plan_machines(machines, DEMAND, 0)
-    assert [each.address for each in jobs.side_by_side(plans)] == [*[""] * 4, *["tcp://b"] * 2, ""]
+    assert [worker.address for worker in jobs.side_by_side(plans)] == [*[""] * 4, *["tcp://b"] * 2, ""]
     _, second, third = capsys.readouterr().err.splitlines()
     assert second.startswith("tcp://b: 2 jobs")
     assert second.endswith("no more threads")
     assert "no probe starts" in third
     jobs.show_plans(plans, "json")
     shown = json.loads(capsys.readouterr().out)["machines"]
-    assert [each["jobs"] for each in shown] == [4, 2, 1]
+    assert [machine["jobs"] for machine in shown] == [4, 2, 1]
     assert shown[0]["slots"][1] == {"subnet": "198.18.1.0/24", "cores": [4, 5, 6, 7]}
 
 
@@ -85,8 +88,8 @@ def test_a_process_enters_its_slot_and_serves_no_other():
     with _ProcessExecutor(1, 0, threading.Event()) as executor:
         machine = Worker(executor)
         workers = (SlotWorker(machine, first), SlotWorker(machine, last), machine, SlotWorker(machine, first))
-        seen = [each.submit(whereabouts).result() for each in workers]
-    assert [each[:2] for each in seen[:3]] == [(first, {min(allowed)}), (last, {max(allowed)}), (Slot(), allowed)]
+        seen = [worker.submit(whereabouts).result() for worker in workers]
+    assert [place[:2] for place in seen[:3]] == [(first, {min(allowed)}), (last, {max(allowed)}), (Slot(), allowed)]
     assert seen[3] == seen[0]
 
 
@@ -143,13 +146,13 @@ def orders(folder, number, earlier=(), **options):
 
 def test_rounds_are_not_shortened_for_sorts_that_other_jobs_take(tmp_path, monkeypatch):
     monkeypatch.setattr("quorumquake.harness.explore.rounds.source.time.monotonic", lambda: 0)
-    (alone,), (shared,) = (orders(tmp_path, 1, deadline=400, jobs=each)[1] for each in (1, 16))
+    (alone,), (shared,) = (orders(tmp_path, 1, deadline=400, jobs=jobs)[1] for jobs in (1, 16))
     assert (alone.length_s, shared.length_s) == (60, 120)
 
 
 def test_jobs_share_the_time_that_is_saved_for_shrinking(tmp_path):
     earlier = [Round(1, Recipe("bank", 1, sort="guided"), ExitCode.VALID, testing_s=800)]
-    assert [each.shrink_s for each in orders(tmp_path, 4, earlier, jobs=4)[1]] == [50] * 4
+    assert [order.shrink_s for order in orders(tmp_path, 4, earlier, jobs=4)[1]] == [50] * 4
 
 
 def test_a_pull_that_all_first_rounds_wait_for_does_not_lengthen_the_later_ones(tmp_path):

@@ -27,14 +27,14 @@ def simulate(number):
 
 def use_cluster(number):  # a cluster must be removed
     stopped = []
-    previous = {each: signal.signal(each, lambda *_: stopped.append(1)) for each in (signal.SIGINT, signal.SIGTERM)}
+    previous = {code: signal.signal(code, lambda *_: stopped.append(1)) for code in (signal.SIGINT, signal.SIGTERM)}
     print("works\\n", end="", flush=True)
     while not stopped:
         time.sleep(0.01)
     time.sleep(0.5)
     print("removed\\n", end="", flush=True)
-    for each, handler in previous.items():
-        signal.signal(each, handler)
+    for code, handler in previous.items():
+        signal.signal(code, handler)
 
 if __name__ == "__main__":
     import program
@@ -97,4 +97,4 @@ def test_a_worker_that_is_killed_costs_only_its_own_task(monkeypatch):
     assert isinstance(found[3], BrokenExecutor)
     assert isinstance(found[5], KeyError)
     assert "in double" in found[5].__notes__[0]
-    assert [each for each in found if isinstance(each, int)] == [0, 2, 4, 8, 12, 14, 16]
+    assert [result for result in found if isinstance(result, int)] == [0, 2, 4, 8, 12, 14, 16]
