@@ -28,7 +28,7 @@ class ChangedFunction(msgspec.Struct, frozen=True):
 
     @property
     def has_run(self) -> bool:
-        """Whether a store has entered it. It may have left it before the changed lines."""
+        """Whether a store has entered the function, even if it returned before the changed lines."""
         return bool(self.calls or any(self.lines.values()))
 
 
@@ -37,7 +37,7 @@ class ChangedLines(msgspec.Struct, frozen=True):
 
     Attributes:
         executable: how many changed lines of the server are executable.
-        ran: how many of these ran.
+        ran: how many of these lines ran.
         functions: the changed functions; none if no counters were collected.
         why_unmeasured: completes "not measured, because ..."; empty if counters were collected, or none were needed.
         lost: how many stores or whole rounds gave no counters. Lines without a count may have run there.
@@ -59,7 +59,7 @@ class ChangedLines(msgspec.Struct, frozen=True):
     @property
     def not_run(self) -> list[ChangedFunction]:
         """The changed functions that no collected counter has seen. They never ran, unless counters were ``lost``."""
-        return [each for each in self.functions if not each.has_run]
+        return [function for function in self.functions if not function.has_run]
 
 
 def changed_lines(code: ChangedCode, rounds: Iterable[LineCounts | None]) -> ChangedLines:
@@ -73,7 +73,7 @@ def changed_lines(code: ChangedCode, rounds: Iterable[LineCounts | None]) -> Cha
             lines.update(counts.lines)
             calls.update(counts.calls)
             stores += counts.stores
-    places = {place(each.path, line.number) for each in code.functions for line in each.lines}
+    places = {place(function.path, line.number) for function in code.functions for line in function.lines}
     if not places:
         return ChangedLines(why_unmeasured=code.why_unmeasured, without_counters=code.without_counters)
     if not stores:
@@ -82,13 +82,13 @@ def changed_lines(code: ChangedCode, rounds: Iterable[LineCounts | None]) -> Cha
         )
     functions = tuple(
         ChangedFunction(
-            each.name,
-            each.path,
-            each.line,
-            calls[place(each.path, each.line)],
-            {line.number: lines[place(each.path, line.number)] for line in each.lines},
+            function.name,
+            function.path,
+            function.line,
+            calls[place(function.path, function.line)],
+            {line.number: lines[place(function.path, line.number)] for line in function.lines},
         )
-        for each in code.functions
+        for function in code.functions
     )
     return ChangedLines(len(places), len(places & lines.keys()), functions, "", lost, code.without_counters)
 
@@ -97,7 +97,7 @@ def write_lcov(changed: ChangedLines, folder: Path) -> Path | None:
     """Write the changed lines and functions into the folder of a search, and return the file; None if there are none.
 
     Raises:
-        EnvironmentFailure: it cannot be written.
+        EnvironmentFailure: the file cannot be written.
     """
     if not changed.functions:
         return None
@@ -106,16 +106,19 @@ def write_lcov(changed: ChangedLines, folder: Path) -> Path | None:
 
 
 def _lcov_lines(changed: ChangedLines) -> Iterator[str]:
-    for path, group in groupby(changed.functions, lambda each: each.path):
+    for path, group in groupby(changed.functions, lambda function: function.path):
         functions = list(group)
-        names = Counter(each.name for each in functions)
-        named = {each.name + f"@{each.line}" * (names[each.name] > 1): each for each in functions}  # lcov joins by name
-        lines = {number: times for each in functions for number, times in each.lines.items()}
+        names = Counter(function.name for function in functions)
+        named = {  # lcov merges functions of the same name
+            f"{function.name}@{function.line}" if names[function.name] > 1 else function.name: function
+            for function in functions
+        }
+        lines = {number: times for function in functions for number, times in function.lines.items()}
         yield f"SF:{path}"
-        yield from (f"FN:{each.line},{name}" for name, each in named.items())
-        yield from (f"FNDA:{max(each.calls, each.has_run):d},{name}" for name, each in named.items())
+        yield from (f"FN:{function.line},{name}" for name, function in named.items())
+        yield from (f"FNDA:{max(function.calls, int(function.has_run))},{name}" for name, function in named.items())
         yield f"FNF:{len(named)}"
-        yield f"FNH:{sum(each.has_run for each in named.values())}"
+        yield f"FNH:{sum(function.has_run for function in named.values())}"
         yield from (f"DA:{number},{times}" for number, times in sorted(lines.items()))
         yield f"LF:{len(lines)}"
         yield f"LH:{sum(map(bool, lines.values()))}"

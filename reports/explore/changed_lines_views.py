@@ -26,7 +26,7 @@ def announcement(code: ChangedCode) -> str:
     """Say before the first round what the search will measure."""
     if code.why_unmeasured:
         return f"the changed lines are not measured, because {code.why_unmeasured}"
-    lines = {(each.path, line.number) for each in code.functions for line in each.lines}
+    lines = {(function.path, line.number) for function in code.functions for line in function.lines}
     if not lines:
         return _without_counters(code.without_counters) or _NOTHING_TO_RUN
     return f"the diff has {count(len(lines), 'executable line')} in {count(len(code.functions), 'function')}"
@@ -45,9 +45,9 @@ def totals(changed: ChangedLines) -> str:
 def changed_facts(changed: ChangedLines) -> dict[str, str]:
     """Return the facts of a search's overview, by their labels. They name each line that did not run."""
     in_part = [
-        f"{_named(each)}, without {missed}"
-        for each in changed.functions
-        if each.has_run and (missed := _missed_lines(each))
+        f"{_named(function)}, without {missed}"
+        for function in changed.functions
+        if function.has_run and (missed := _missed_lines(function))
     ]
     facts = {
         "diff": "; ".join([totals(changed), *_gaps(changed)]),
@@ -67,20 +67,22 @@ def add_changed_lines(screen: FirstScreen, changed: ChangedLines) -> None:
     for function in shown:
         screen.fact(_label(changed), f"{function.name} ({place(function.path.rpartition('/')[2], function.line)})")
     if rest := missed[len(shown) :]:
-        screen.fact(_label(changed), some_of([each.name for each in rest]))
+        screen.fact(_label(changed), some_of([function.name for function in rest]))
 
 
 def changed_section(changed: ChangedLines) -> ChangedLinesSection:
     """Return the part of the search's page. The functions that did not run come first."""
-    ordered = sorted(changed.functions, key=lambda each: (each.has_run, not _missed_lines(each)))
+    ordered = sorted(changed.functions, key=lambda function: (function.has_run, not _missed_lines(function)))
     rows = [
         [
-            each.name,
-            place(each.path, each.line),
-            f"{sum(map(bool, each.lines.values()))} of {len(each.lines)}" if each.has_run else _label(changed),
-            _missed_lines(each),
+            function.name,
+            place(function.path, function.line),
+            f"{sum(map(bool, function.lines.values()))} of {len(function.lines)}"
+            if function.has_run
+            else _label(changed),
+            _missed_lines(function),
         ]
-        for each in ordered
+        for function in ordered
     ]
     return ChangedLinesSection(
         [totals(changed), *_gaps(changed)], ["function", "place", "lines that ran", "missed"], rows
@@ -96,14 +98,14 @@ def _named(function: ChangedFunction) -> str:
 
 
 def _missed_lines(function: ChangedFunction) -> str:
-    """Name the changed lines that did not run. A range has no line that ran."""
+    """Name the changed lines that did not run. They form a range unless a changed line between them ran."""
     ranges: list[list[int]] = [[]]
     for number, times in sorted(function.lines.items()):
         if times:
             ranges.append([])
         else:
             ranges[-1].append(number)
-    words = [f"{each[0]}-{each[-1]}" if len(each) > 1 else str(each[0]) for each in ranges if each]
+    words = [f"{numbers[0]}-{numbers[-1]}" if len(numbers) > 1 else str(numbers[0]) for numbers in ranges if numbers]
     return f"{'line' if sum(map(len, ranges)) == 1 else 'lines'} {', '.join(words)}" if words else ""
 
 

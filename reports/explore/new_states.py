@@ -12,16 +12,16 @@ from quorumquake.harness.core.text import count
 from quorumquake.reports.explore.rounds import RoundProgress
 from quorumquake.reports.figures.plots import INK, OKAY, figure_of
 
-_FEWEST_ROUNDS: Final = 8  # that show a trend
+_FEWEST_ROUNDS: Final = 8  # fewer rounds show no trend
 
 
 def trend(rounds: Sequence[RoundProgress]) -> str:
     """Say in a sentence what the last quarter of the rounds has added."""
-    states = count(sum(each.new_states for each in rounds), "state")
+    states = count(sum(round_.new_states for round_ in rounds), "state")
     if len(rounds) < _FEWEST_ROUNDS:
         return f"{count(len(rounds), 'round')} reached {states}; a trend needs {_FEWEST_ROUNDS} rounds."
     last = rounds[-(len(rounds) // 4) :]
-    if added := sum(each.new_states for each in last):
+    if added := sum(round_.new_states for round_ in last):
         return f"The last {len(last):,} rounds added {added:,} of {states}."
     return f"The last {len(last):,} rounds added nothing to the {states}: stop, or search with other options."
 
@@ -29,8 +29,8 @@ def trend(rounds: Sequence[RoundProgress]) -> str:
 def workload_shares(rounds: Sequence[RoundProgress]) -> str:
     """Return each workload's share of the testing time, the largest first."""
     seconds: dict[str, float] = {}
-    for each in rounds:
-        seconds[each.workload] = seconds.get(each.workload, 0) + each.testing_s
+    for round_ in rounds:
+        seconds[round_.workload] = seconds.get(round_.workload, 0) + round_.testing_s
     ranked = sorted(seconds.items(), key=lambda pair: -pair[1])
     return ", ".join(f"{own_s / sum(seconds.values()):.0%} {name}" for name, own_s in ranked if own_s) or "none"
 
@@ -38,7 +38,8 @@ def workload_shares(rounds: Sequence[RoundProgress]) -> str:
 def progress_section(rounds: Sequence[RoundProgress]) -> dict[str, Any]:
     """Return the values for the template of a search that has at least one round."""
     rows = [
-        (each.number, each.workload, each.faults or "none", _verdict(each), f"{each.new_states:,}") for each in rounds
+        (round_.number, round_.workload, round_.faults or "none", _verdict(round_), f"{round_.new_states:,}")
+        for round_ in rounds
     ]
     return {"trend": trend(rounds), "figure": _figure(rounds), "rows": rows}
 
@@ -48,8 +49,8 @@ def _verdict(ended: RoundProgress) -> str:
 
 
 def _figure(rounds: Sequence[RoundProgress]) -> Markup:
-    minutes = list(accumulate((each.testing_s + each.overhead_s) / 60 for each in rounds))
-    added = [each.new_states for each in rounds]
+    minutes = list(accumulate((round_.testing_s + round_.overhead_s) / 60 for round_ in rounds))
+    added = [round_.new_states for round_ in rounds]
 
     def draw(total: Any, new: Any) -> None:
         total.set_title("states so far")

@@ -53,15 +53,18 @@ class SearchOverview(NamedTuple):
     def outcomes(self) -> dict[str, RunOutcome]:
         """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
         outcomes: dict[str, RunOutcome] = {}
-        for each in new_first(self.findings):
-            counts = not each.is_accepted and not each.finding.only_reported
+        for listed in new_first(self.findings):
+            can_fail_search = not listed.is_accepted and not listed.finding.only_reported
             # A search may pass with a few unknown trials.
-            if counts and (each.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
-                name = printable(each.title, 200) + (f" (known: {each.finding.match})" if each.finding.match else "")
-                label = each.finding.recognised.sentence if each.finding.recognised else ""
-                text = " ".join(filter(None, (label, each.finding.summary)))
-                outcomes[name] = RunOutcome(each.code, str(_report_folder(each) or ""), f"{name}, {each.where}", text)
-        is_explained = outcomes and worst_code(each.code for each in outcomes.values()) == self.code
+            if can_fail_search and (listed.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
+                known = f" (known: {listed.finding.match})" if listed.finding.match else ""
+                name = printable(listed.title, 200) + known
+                label = listed.finding.recognised.sentence if listed.finding.recognised else ""
+                text = " ".join(filter(None, (label, listed.finding.summary)))
+                outcomes[name] = RunOutcome(
+                    listed.code, str(_report_folder(listed) or ""), f"{name}, {listed.where}", text
+                )
+        is_explained = outcomes and worst_code(outcome.code for outcome in outcomes.values()) == self.code
         summary = "; ".join(f"{name}: {text}" for name, text in self.facts.items())
         code = ExitCode.VALID if is_explained else self.code
         return {**outcomes, "explore": RunOutcome(code, "", self.headline, summary, known=list(self.known))}
@@ -81,7 +84,7 @@ class SearchOverview(NamedTuple):
 
     def render(self, index: str) -> str:
         """Return the page for the folder of the search. ``index`` is the address of its runs' index, if it has one."""
-        findings = [(each, self._link_to(each)) for each in new_first(self.findings)]
+        findings = [(finding, self._link_to(finding)) for finding in new_first(self.findings)]
         progress = progress_section(self.progress) if self.progress else None
         changed = self.changed_lines and changed_section(self.changed_lines)
         return render_page(
@@ -96,7 +99,7 @@ class SearchOverview(NamedTuple):
         )
 
     def _link_to(self, finding: ListedFinding) -> str:
-        """Return the address of a finding on the page of its trial, which may begin with another one."""
+        """Return the address of a finding on the page of its trial, which may begin with another finding."""
         folder = _report_folder(finding)
         if folder is None:
             return ""

@@ -69,13 +69,13 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         summary: the explanation from one round; if possible, one whose folder was kept.
         rounds: the numbers of the rounds.
         scenario: the path of the scenario or the program that repeats that round; empty if there is none.
-        repeat: the command that runs it.
+        repeat: the command that runs ``scenario``.
         report: the path of that round's report; empty if there is none.
         folders: the run folders that were kept.
-        signature: distinguishes it from other findings with the same name.
+        signature: distinguishes the finding from other findings with the same name.
         folder: the folder with the evidence of the explained round or program; empty if there is none.
         recognised: the bug of docs/findings.md that it matches or resembles.
-        compared: the number of valid rounds that could have had it, and did not.
+        compared: the number of valid rounds that could have had the finding, and did not.
         harm: for a new broken rule, a sentence on whether the search has shown its harm.
         steps: the length of the program that repeats it; 0 if there is none.
     """
@@ -97,7 +97,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     steps: int = 0
 
     def listed(self) -> ListedFinding:
-        """Return it as an entry of the list of findings."""
+        """Return the finding as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
         only_reported = self.code == ExitCode.VALID
@@ -112,14 +112,14 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         verdicts: the number of rounds with each verdict.
         testing_s: the time during which the rounds had operations.
         overhead_s: their time for starting and stopping clusters, and for checks and reports.
-        states: the number of different states that they reached.
+        states: the number of different states that the rounds reached.
         reached: how often the servers did each thing that was measured.
         faults: the number of verified faults, by kind and trigger.
         untested: the nemeses to draw from that had no verified fault in any round with a verdict.
         interrupted: whether a signal ended the search.
         recorded_rounds: how many rounds have recorded the messages between their stores.
         messages: the number of these messages.
-        rule_checks: how many cases of the rules they have decided.
+        rule_checks: how many cases of the rules these messages have decided.
         progress: the rounds in the order in which they ended, each with the number of states that it added.
         report: the path of the search's page; empty if there is none.
         left_out: the triggers of known bugs that no round had, because of ``--only-new``.
@@ -127,7 +127,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         blind: why the search is at best unknown, whatever its rounds say.
         against: the other build, as the user named it. ``lockstep_rounds`` counts the rounds that have compared it.
         aimed: the number of rounds for each component that ``--diff`` changes.
-        changed_lines: what they have run of that diff. ``lcov`` is the path of the file with these lines, or empty.
+        changed_lines: what the rounds ran of that diff. ``lcov`` is the path of the file with these lines, or empty.
         tested: the cluster and its release, in words.
     """
 

@@ -1,4 +1,4 @@
-"""What a search on real servers has found, as text and as the fields of its JSON."""
+"""What a search on real servers has found, as text, and as the overview for its page and for CI systems."""
 
 from __future__ import annotations
 
@@ -38,19 +38,23 @@ def round_numbers(numbers: list[int]) -> str:
 def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     """Return the verdict of a search, its findings including the accepted ones, and what it has tested."""
     ranked = _new_first(summary)
-    verdicts = verdict_counts(summary.verdicts, [each.name for each in ranked if each.code == ExitCode.ANOMALY])
+    verdicts = verdict_counts(
+        summary.verdicts, [finding.name for finding in ranked if finding.code == ExitCode.ANOMALY]
+    )
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
     if summary.rounds and summary.blind and summary.exit_code == ExitCode.UNKNOWN:
         headline += ", but the search is unknown"
-    headline += losses_words(sum(bool(each.permitted_loss) for each in summary.progress))
-    findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
+    headline += losses_words(sum(bool(round_.permitted_loss) for round_ in summary.progress))
+    findings = [finding.listed() for finding in summary.findings] + [
+        _accepted(entry) for entry in summary.known if entry.covers
+    ]
     findings += [
         ListedFinding(
-            Finding(UNKNOWN, each, f"Valid rounds prove too little here, because {each}."),
+            Finding(UNKNOWN, reason, f"Valid rounds prove too little here, because {reason}."),
             ExitCode.UNKNOWN,
             "in the search",
         )
-        for each in summary.blind
+        for reason in summary.blind
     ]
     facts = _of_pull_request(summary) | (changed_facts(summary.changed_lines) if summary.changed_lines else {})
     if summary.tested:
@@ -63,12 +67,12 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         events = [f"{times:,} {row}" for row, times in summary.reached.items()]
         facts["reached"] = ", ".join([count(summary.states, "state"), *events])
         facts["rules"] = _rule_totals(summary)
-    triggers = "; ".join(each.phrase for each in summary.left_out)
+    triggers = "; ".join(omission.phrase for omission in summary.left_out)
     untested = [_untried(summary), ", ".join(summary.untested), triggers and f"because of known bugs: {triggers}"]
     if any(untested):
         facts["untested"] = "; ".join(filter(None, untested))
-    known = [_totals(each) for each in summary.known]
-    notes = [*_known_notes(summary), *(("shared", _shared_words(each)) for each in ranked if each.shared)]
+    known = [_totals(entry) for entry in summary.known]
+    notes = [*_known_notes(summary), *(("shared", _shared_words(finding)) for finding in ranked if finding.shared)]
     return SearchOverview(
         summary.folder,
         summary.seed,
@@ -90,7 +94,7 @@ def _of_pull_request(summary: RoundsSummary) -> dict[str, str]:
 
 
 def _new_first(summary: RoundsSummary) -> list[RoundsFinding]:
-    return [summary.findings[at] for at in list_order([each.listed() for each in summary.findings])]
+    return [summary.findings[at] for at in list_order([finding.listed() for finding in summary.findings])]
 
 
 def _untried(summary: RoundsSummary) -> str:
@@ -107,7 +111,7 @@ def _known_notes(summary: RoundsSummary) -> Iterator[tuple[str, str]]:
 
 
 def _shared_words(finding: RoundsFinding) -> str:
-    traits = listed([_trait_words(finding, each) for each in finding.shared])
+    traits = listed([_trait_words(finding, trait) for trait in finding.shared])
     return f"All rounds with {finding.name} had this, which is unlikely by chance: {traits}"
 
 
@@ -145,7 +149,7 @@ def _in_short(summary: RoundsSummary) -> str:
     add_known_notices(screen, summary.known, "round")
     screen.fact("cluster", summary.tested, 1)
     if summary.testing_s:
-        workloads = [name for name, _ in Counter(each.workload for each in summary.progress).most_common()]
+        workloads = [name for name, _ in Counter(round_.workload for round_ in summary.progress).most_common()]
         screen.fact("tested", some_of(workloads, f"{length(round(summary.testing_s * SECOND))} of "))
         screen.fact("faults", fault_totals(summary.faults))
         for name, text in _of_pull_request(summary).items():
@@ -196,8 +200,8 @@ def _add_finding(page: Page, finding: RoundsFinding) -> None:
         page.add(finding.recognised.sentence, indent=2)
     if finding.shared:
         page.add("All these rounds had this, which is unlikely by chance:", indent=2)
-        for each in finding.shared:
-            page.add(_trait_words(finding, each), indent=4)
+        for trait in finding.shared:
+            page.add(_trait_words(finding, trait), indent=4)
     if finding.repeat:
         page.verbatim("  repeat", finding.repeat)
     if finding.report:

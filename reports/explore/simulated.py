@@ -35,7 +35,7 @@ class SearchFinding(msgspec.Struct):
     runs: int = 1
 
     def listed(self) -> ListedFinding:
-        """Return it as an entry of the list of findings."""
+        """Return the finding as an entry of the list of findings."""
         folder = str(Path(self.report).parent) if self.report else ""
         where = f"in {count(self.runs, 'run')}"
         return ListedFinding(Finding(self.name, "", self.summary), self.code, where, self.command, folder)
@@ -52,7 +52,7 @@ class SearchSummary(msgspec.Struct):
         interrupted: whether a signal ended the search.
         folder: the folder of the search; empty if it could not be made.
         faults: how many faults of each kind the valid runs have verified; None in the searches of older releases.
-        missed: the nemeses that the user has named, and that none of these runs had.
+        missed: the nemeses that the user has named, and that no valid run had.
         tested: the cluster, in words, as in the summary of a search on real servers.
     """
 
@@ -83,7 +83,7 @@ class SearchSummary(msgspec.Struct):
 
     def headline(self) -> str:
         """Count the runs by verdict in one line, and name their anomalies."""
-        found = [each.name for each in self.findings if each.code == ExitCode.ANOMALY]
+        found = [finding.name for finding in self.findings if finding.code == ExitCode.ANOMALY]
         words = f"{count(self.runs, 'run')} on a simulated cluster: {verdict_counts(self.verdicts, found) or 'none'}"
         if self.missed and not self.findings:
             return f"{words}, but the search is unknown: no valid run had {listed(self.missed)}"

@@ -1,4 +1,4 @@
-"""What a search has found: a live table while it goes on, then a summary."""
+"""What a simulated search has found: a live table while it goes on, then a summary."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def search_screen(summary: SearchSummary, code: ExitCode, report: str) -> str:
     screen = _screen(
         summary,
         code,
-        [each.listed() for each in summary.findings],
+        [finding.listed() for finding in summary.findings],
         f"{summary.workload}, seed {summary.seed}, on {summary.tested}",
     )
     screen.fact("not tested", f"a real TiKV; `{SEARCH_OF_TIKV}` searches one")
@@ -75,8 +75,8 @@ def search_screen(summary: SearchSummary, code: ExitCode, report: str) -> str:
 
 
 def soak_screen(summary: SearchSummary, code: ExitCode, workloads: Mapping[str, bool], totals: str) -> str:
-    """Return the outcome of ``soak`` in short. ``workloads`` says of each one whether it had a run."""
-    findings = [each.listed()._replace(where=f"in run {each.number:,}") for each in summary.findings]
+    """Return the outcome of ``soak`` in short. ``workloads`` says for each workload whether it had a run."""
+    findings = [finding.listed()._replace(where=f"in run {finding.number:,}") for finding in summary.findings]
     screen = _screen(summary, code, findings, some_of([name for name, has_run in workloads.items() if has_run]))
     screen.fact("not tested", some_of([name for name, has_run in workloads.items() if not has_run]))
     screen.fact("cluster", summary.tested)
@@ -107,7 +107,7 @@ def search_text(summary: SearchSummary) -> str:
     """Return all findings, and how often the cluster reached each rare state."""
     page = Page()
     page.add(f"{summary.headline()}; {summary.state_count()}", style="bold red" if summary.findings else "green")
-    add_finding_lines(page, [each.listed() for each in summary.findings])
+    add_finding_lines(page, [finding.listed() for finding in summary.findings])
     for finding in summary.findings:
         page.blank()
         page.add(f"{finding.name}, first in run {finding.number:,}, in {count(finding.runs, 'run')}")
@@ -133,5 +133,5 @@ def search_overview(summary: SearchSummary, code: ExitCode) -> SearchOverview:
         "reached": "; ".join(reached) or "no rare state",
         "untested": ", ".join(state for state in STATES if state not in summary.reached) or "no rare state",
     }
-    findings = [each.listed() for each in summary.findings]
+    findings = [finding.listed() for finding in summary.findings]
     return SearchOverview(summary.folder, summary.seed, summary.headline(), code, findings, facts)

@@ -24,12 +24,12 @@ from quorumquake.nemesis.registry import FAILPOINTS
 
 _GENERAL_SHARE: Final = 0.25  # of the time, because a change can do harm far from its component
 _CANDIDATES: Final = 40  # recipes for each round
-_ANY_THEME: Final = 1000  # more than a sort has
+_ANY_THEME: Final = 1000  # more themes than any sort has
 
 
 def describe_aims(diff: Diff) -> str:
-    """Say at what the search aims."""
-    names = [each.name for each in components_of(diff.paths)]
+    """Return a sentence that names the components at which the search aims."""
+    names = [component.name for component in components_of(diff.paths)]
     if not names:
         return f"no sort of round aims at the files of {diff.name}, so the search stays general"
     others = [path for path in diff.paths if not component_of(path)]
@@ -42,20 +42,23 @@ def draw_aimed(turns: Mapping[Sort, Turn], tally: RoundsTally, running: Sequence
     if not tally.diff or _is_general_due(rounds):
         return None
     by_name = {sort.name: sort for sort in turns}
-    for component in sorted(components_of(tally.diff.paths), key=lambda each: _time_s(rounds, each.name)):
-        if aims := [each for each in component.aims if each.sort in by_name]:
+    for component in sorted(components_of(tally.diff.paths), key=lambda component: _time_s(rounds, component.name)):
+        if aims := [aim for aim in component.aims if aim.sort in by_name]:
             aim = _least_tried(aims, component, rounds)
             sort = by_name[aim.sort]
-            recipe = _nearest(sort, _narrowed(turns[sort], aim, component), aim)
+            recipe = _best_recipe(sort, _narrowed(turns[sort], aim, component), aim)
             points = _failpoints_of(component) if FAILPOINTS in recipe.nemeses else ()
             return replace(recipe, sort=sort.name, component=component.name, failpoints=points)
     return None
 
 
 def _time_s(rounds: Sequence[Round], component: str | None = None) -> float:
-    """Return the time of all rounds, or of those for a component. One that failed at once must not look cheap."""
-    chosen = [each for each in rounds if component in (None, each.recipe.component)]
-    return sum(max(each.testing_s + each.overhead_s, 0 if each.has_verdict else SHORTEST_S) for each in chosen)
+    """Return the time of all rounds, or of the rounds for a component.
+
+    A round without a verdict counts as at least ``SHORTEST_S``, so that a quick failure does not look cheap.
+    """
+    chosen = [round_ for round_ in rounds if component in (None, round_.recipe.component)]
+    return sum(max(round_.testing_s + round_.overhead_s, 0 if round_.has_verdict else SHORTEST_S) for round_ in chosen)
 
 
 def _is_general_due(rounds: Sequence[Round]) -> bool:
@@ -65,13 +68,13 @@ def _is_general_due(rounds: Sequence[Round]) -> bool:
 
 
 def _least_tried(aims: Sequence[Aim], component: Component, rounds: Sequence[Round]) -> Aim:
-    """Return the next aim in turn. Those come last whose sort has had a round for another reason."""
-    own = [each.recipe.sort for each in rounds if each.recipe.component == component.name]
-    others = {each.recipe.sort for each in rounds if each.recipe.component != component.name}
+    """Return the aim with the fewest rounds. In a tie, a bare sort that other rounds have already had comes last."""
+    own = [round_.recipe.sort for round_ in rounds if round_.recipe.component == component.name]
+    others = {round_.recipe.sort for round_ in rounds if round_.recipe.component != component.name}
 
     def tried(place: int) -> tuple[int, bool]:
         sort = aims[place].sort
-        alike = [at for at, each in enumerate(aims) if each.sort == sort]
+        alike = [at for at, aim in enumerate(aims) if aim.sort == sort]
         turns = len(range(alike.index(place), own.count(sort), len(alike)))
         return turns, sort in others and aims[place] == Aim(sort)
 
@@ -79,7 +82,7 @@ def _least_tried(aims: Sequence[Aim], component: Component, rounds: Sequence[Rou
 
 
 def _narrowed(turn: Turn, aim: Aim, component: Component) -> Turn:
-    """Leave a turn only the nemeses and the workloads of an aim, as far as the user's options allow."""
+    """Restrict a turn to the nemeses and the workloads of an aim, as far as the user's options allow."""
     nemeses = [name for name in turn.nemeses if name in aim.nemeses]
     if nemeses and component.failpoints and FAILPOINTS in turn.nemeses:
         nemeses.append(FAILPOINTS)
@@ -90,14 +93,14 @@ def _narrowed(turn: Turn, aim: Aim, component: Component) -> Turn:
     return dataclasses.replace(turn, nemeses=nemeses, tally=replace(turn.tally, workload=workload))
 
 
-def _nearest(sort: Sort, turn: Turn, aim: Aim) -> Recipe:
-    """Return the best of several recipes. The sort draws each of them, so its options fit together."""
+def _best_recipe(sort: Sort, turn: Turn, aim: Aim) -> Recipe:
+    """Draw several recipes, and return the best fit for the aim. The sort draws them, so their options go together."""
     streams = Streams(turn.tally.seed).below("aimed")
 
     def candidate(number: int) -> Recipe:
         stream = streams(sort.name, turn.drawn, number)
         drawn = stream.below(_ANY_THEME) if aim.themes else turn.drawn
-        # The guide shuns what earlier rounds had. So the later candidates, which lose a tie, are drawn without it.
+        # The guide avoids what earlier rounds had. So the second half of the candidates, which loses a tie, has none.
         guide = turn.guide if number < _CANDIDATES // 2 else Guide(())
         return sort.draw(dataclasses.replace(turn, stream=stream, drawn=drawn, guide=guide))
 
@@ -108,7 +111,7 @@ def _nearest(sort: Sort, turn: Turn, aim: Aim) -> Recipe:
 def _fit(recipe: Recipe, aim: Aim, *, wants_failpoints: bool) -> tuple[int, ...]:
     drawn = recipe.options | recipe.workload_options
     return (
-        any(fnmatchcase(recipe.theme, each) for each in aim.themes),
+        any(fnmatchcase(recipe.theme, pattern) for pattern in aim.themes),
         sum(drawn.get(name) in values for name, values in aim.options.items()),
         wants_failpoints and FAILPOINTS in recipe.nemeses,
         not set(aim.limits).isdisjoint(drawn.get(SMALL_LIMITS, "").split(",")),
@@ -116,4 +119,6 @@ def _fit(recipe: Recipe, aim: Aim, *, wants_failpoints: bool) -> tuple[int, ...]
 
 
 def _failpoints_of(component: Component) -> tuple[str, ...]:
-    return tuple(name for name in FailpointDelay.allowed if any(fnmatchcase(name, it) for it in component.failpoints))
+    return tuple(
+        name for name in FailpointDelay.allowed if any(fnmatchcase(name, pattern) for pattern in component.failpoints)
+    )

@@ -1,4 +1,4 @@
-"""The sorts of rounds. It loads them by name, because a capability such as ``backups`` keeps its sort in its folder."""
+"""The sorts of rounds. They are loaded by name, because a capability such as ``backups`` has its own folder."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.explore.rounds.sort import Sort
 from quorumquake.harness.explore.rounds.tally import Recipe
 
-# A search first tries each sort once, in this order. After the bank, those come first that have found most in a minute
+# A search first tries each sort once, in this order. After the bank, the order follows the findings per minute
 # (docs/explanation/scores.md).
 _NAMES: Final = (
     "explore.rounds.sorts.added_bank:AddedBank",
@@ -23,7 +23,7 @@ _NAMES: Final = (
     "explore.rounds.sorts.outage:WithOutage",
     "drill.disaster.rounds:Disasters",
     "table.rounds:Tables",
-    "explore.rounds.sorts.guided:Guided",  # the usual sort, which stays the last
+    "explore.rounds.sorts.guided:Guided",  # the usual sort, which must stay last
 )
 SORTS: Final[tuple[Sort, ...]] = tuple(resolve_name(f"quorumquake.harness.{name}")() for name in _NAMES)
 

@@ -66,13 +66,13 @@ _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operat
 
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides raft and churn
 
-_CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches its parent's states
+_CHANGED_ONE_IN: Final = 4  # a variant redraws one option in four: few, so that it reaches its parent's states
 
 
 def usual_nemeses() -> tuple[str, ...]:
     """Return the nemeses from which a search draws without ``--nemesis``."""
     return tuple(
-        name for name, each in NEMESES.items() if not each.beyond_assumptions and nemesis_row(name).is_explored
+        name for name, nemesis in NEMESES.items() if not nemesis.beyond_assumptions and nemesis_row(name).is_explored
     )
 
 
@@ -97,7 +97,7 @@ def draw_options(
         options.pop("staleness", None)
     # The options of a workload may depend on each other, such as a total and its accounts.
     of_workload = {} if given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
-    of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
+    of_workload = {name: [value for value in values if value not in lacking] for name, values in of_workload.items()}
     if not _may_have_engine(given):
         of_workload.pop(ENGINE_MB, None)
     workload_options = draw_values(stream, of_workload, parent.workload_options if parent else {})
@@ -125,17 +125,17 @@ def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None 
 
 
 def too_new_modes(given: Mapping[str, Any]) -> list[str]:
-    """Return the ways to commit and to read that the searched release of TiKV lacks."""
+    """Return the commit and read modes that the searched release of TiKV lacks."""
     return [mode for mode, since in MODES_SINCE.items() if is_older(version_in(given), since)]
 
 
 def version_in(given: Mapping[str, Any]) -> str:
-    """Return the searched release: the given one, or else the default."""
+    """Return the release of TiKV that the search tests: the option ``version``, or else its default."""
     return given.get("version", SERVERS["version"].default)
 
 
 def draw_nemeses(stream: Stream, nemeses: Sequence[str], fixed: Sequence[str]) -> tuple[str, ...]:
-    """Draw a few nemeses besides those in ``fixed``, which decides on raft and churn. Keep the order of ``nemeses``.
+    """Draw a few nemeses, and add ``fixed``. Only ``fixed`` adds raft and churn. Keep the order of ``nemeses``.
 
     The result is empty only if ``nemeses`` is empty.
     """
@@ -173,7 +173,7 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
         choices = {name: values for name, values in choices.items() if name not in NOT_WITH_TABLE}
     if workload == RAW and given.keys().isdisjoint((*CLIENT, *WITH_STORE_SETTINGS)) and not _lacks_keyspaces(given):
         choices[API_VERSION] = (1, 2)
-    if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
+    if given.get("commit") == "pipelined":  # this mode fixes the way to lock, and TiCDC does not support it
         choices.pop("locks", None)
         choices.pop("change-feed", None)
     impossible = [*lacking, *too_new_modes(given)]
@@ -189,7 +189,7 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
 
 
 def _may_have_engine(given: Mapping[str, Any]) -> bool:
-    """Return whether a round may switch the in-memory engine on. The user's own settings decide for themselves."""
+    """Return whether a round may switch the in-memory engine on. It may not if the user gave settings."""
     is_open = given.keys().isdisjoint(WITH_STORE_SETTINGS) and given.get(API_VERSION) != 2 and not given.get("keyspace")
     return is_open and not lacks(version_in(given), "in-memory-engine.enable")
 

@@ -148,13 +148,13 @@ def _preview(tally: RoundsTally, options: ExploreOptions, limits: Limits) -> Exi
 
 
 def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any]) -> RoundsTally:
-    """Return the tally of the search that goes on in this folder, or that of a new search if there is no folder."""
+    """Return the tally of the search to resume in ``folder``, or a new tally if there is no folder."""
     if folder is None:
         given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
         return RoundsTally(typed.get("seed", secrets.randbits(32)), workload, with_release(given))
     tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
-    for each in tally.rounds:
-        sort_of(each.recipe)  # refuses the search of a newer version now, and not after its last round
+    for round_ in tally.rounds:
+        sort_of(round_.recipe)  # refuses the search of a newer version now, and not after its last round
     return tally
 
 
@@ -167,7 +167,7 @@ def _announce(tally: RoundsTally, folder: Path, engines: int, on_known_bugs: Ite
 
 
 def _tested_words(sample: RunSpec, version: str) -> str:
-    """Name the cluster of the rounds and its images, with the version that TiKV reports if the tag is another."""
+    """Name the cluster of the rounds and its images, with TiKV's reported version if the tag differs."""
     words = cluster_words([sample])
     return words if version.removeprefix("v") in words else f"{words}, TiKV {version}"
 
@@ -215,7 +215,7 @@ def survey(
     surveys: list[EngineSurvey] = []
     errors: list[Exception] = []
     task = partial(preview_engine, sample) if dry_run else partial(survey_engine, sample, diff)
-    for machine, future in [(each, each.submit(task)) for each in candidates]:
+    for machine, future in [(machine, machine.submit(task)) for machine in candidates]:
         try:
             found = machine.result(future)
         except (QuorumquakeError, ImportError, OSError) as error:
@@ -230,14 +230,14 @@ def survey(
             say(f"the worker {machine.address} gets no rounds: its Docker engine has the same id as {first.address}'s")
     if not surveys:
         raise errors[0]
-    say_notes(dict.fromkeys(note for each in surveys for note in each.notes))
-    nemeses = _in_all([each.nemeses for each in surveys])
-    themes = {sort: _in_all([each.themes.get(sort, ()) for each in surveys]) for sort in surveys[0].themes}
-    version = oldest(each.version for each in surveys)
+    say_notes(dict.fromkeys(note for offer in surveys for note in offer.notes))
+    nemeses = _in_all([offer.nemeses for offer in surveys])
+    themes = {sort: _in_all([offer.themes.get(sort, ()) for offer in surveys]) for sort in surveys[0].themes}
+    version = oldest(offer.version for offer in surveys)
     return list(by_engine.values()), EngineSurvey(
         "", nemeses, themes=themes, version=version, changed_code=surveys[0].changed_code
     )
 
 
 def _in_all(offers: Sequence[Sequence[str]]) -> tuple[str, ...]:
-    return tuple(name for name in offers[0] if all(name in each for each in offers))
+    return tuple(name for name in offers[0] if all(name in offer for offer in offers))

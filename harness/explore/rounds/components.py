@@ -32,8 +32,8 @@ class Component(NamedTuple):
     Attributes:
         name: a phrase for the user, which tallies store.
         paths: how the paths of its files begin.
-        aims: they take turns, so the one that finds most comes first.
-        failpoints: patterns for the points in its code, among those of ``nemesis/failpoint_faults.py``.
+        aims: the rounds that reach the component. They take turns, so the aim that finds most comes first.
+        failpoints: patterns for the failpoints in its code, among those in ``nemesis/failpoint_faults.py``.
     """
 
     name: str
@@ -197,15 +197,15 @@ COMPONENTS: Final = (
 
 
 def component_of(path: str) -> Component | None:
-    """Return the component of a file, whose path may begin with a folder too many; None if no round aims at it."""
+    """Return the component of a file; None if no round aims at the file. The path may have extra leading folders."""
     path = f"/{path}"
-    if not path.endswith(".rs") or any(fnmatchcase(path, each) for each in _NOT_OF_SERVER):
+    if not path.endswith(".rs") or any(fnmatchcase(path, pattern) for pattern in _NOT_OF_SERVER):
         return None
     start = path.find("/components/") if "/components/" in path else path.find("/src/")
-    return next((each for each in COMPONENTS if path.startswith(tuple(each.paths), start + 1)), None)
+    return next((component for component in COMPONENTS if path.startswith(tuple(component.paths), start + 1)), None)
 
 
 def components_of(paths: Iterable[str]) -> list[Component]:
     """Return the components of these files, in the order of the table."""
     names = {component.name for component in map(component_of, paths) if component}
-    return [each for each in COMPONENTS if each.name in names]
+    return [component for component in COMPONENTS if component.name in names]

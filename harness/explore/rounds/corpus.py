@@ -20,7 +20,7 @@ from quorumquake.harness.stored.tallies import CORPUS_FILE
 from quorumquake.reports.terminal.console import say
 
 _SUFFIX: Final = ".states.json"
-_SEARCHES: Final = 20  # the newest ones count, so that the states of an old release fade
+_SEARCHES: Final = 20  # only the newest searches count, so that the states of an old release fade
 
 
 class _File(msgspec.Struct):
@@ -29,14 +29,14 @@ class _File(msgspec.Struct):
 
 
 class Corpus:
-    """Opens or creates a corpus. It only guides, so a file that cannot be read or written costs a message.
+    """Opens or creates a corpus. It only guides the search, so a file that fails causes only a message.
 
     Args:
         path: its folder.
-        continued: the folder of the search, if that has begun before. Its rounds must not count twice.
+        continued: the folder of the search, if the search is resumed. Its rounds must not count twice.
 
     Attributes:
-        rounds: those of the other searches.
+        rounds: the rounds of the other searches.
 
     Raises:
         UsageError: the folder cannot be written.
@@ -51,15 +51,15 @@ class Corpus:
             raise UsageError(f"--corpus needs a writable folder, which {path} is not: {error.strerror}") from None
         own = self._file_of(continued) if continued else None
         files = sorted(file for file in path.glob(f"*{_SUFFIX}") if file != own)  # their names begin with a time
-        self.rounds = [each for file in files[-_SEARCHES:] for each in _read(file)]
+        self.rounds = [round_ for file in files[-_SEARCHES:] for round_ in _read(file)]
 
     def save(self, search: Path, rounds: Sequence[Round]) -> None:
-        """Write what a guide needs of the rounds of the search in the folder ``search``."""
+        """Save the rounds of the search in the folder ``search``, without the data that a guide does not need."""
         if not rounds:
             return
         kept = [
-            msgspec.structs.replace(each, findings=starvation_of(each), known=[], settings=[], folder="")
-            for each in rounds
+            msgspec.structs.replace(round_, findings=starvation_of(round_), known=[], settings=[], folder="")
+            for round_ in rounds
         ]
         try:
             RunFolder.write_json(self._file_of(search), _File(kept))

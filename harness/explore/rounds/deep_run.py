@@ -53,7 +53,7 @@ class DeepRun(Sort):
         return round_spec(order)
 
     def theme_faults(self, theme: str, plan: Plan) -> tuple[PlannedFault, ...] | None:
-        """Return the faults of a round with this theme; None keeps those of a usual run, which ``plan`` has."""
+        """Return the faults of a round with this theme; None keeps the usual faults of ``plan``."""
         del theme, plan
 
     def plan(self, order: RoundOrder, out: str) -> Plan:
@@ -63,7 +63,7 @@ class DeepRun(Sort):
             plan = plan_run(dataclasses.replace(plan.spec, faults=faults))
         if points := order.recipe.failpoints:
             stream = Streams(order.recipe.seed)("failpoints")
-            faults = tuple(with_points(each, points, stream) for each in plan.schedule.faults)
+            faults = tuple(with_points(fault, points, stream) for fault in plan.schedule.faults)
             plan = msgspec.structs.replace(plan, schedule=msgspec.structs.replace(plan.schedule, faults=faults))
         return msgspec.structs.replace(plan, schedule=without_lacking(plan.schedule, order.version))
 
@@ -87,11 +87,11 @@ class DeepRun(Sort):
                 plan, why_keep_no_data=lambda results: why_no_data(findings_of(results), order.earlier_groups)
             )
             scenario = scenario_of(plan.spec, plan.schedule)
-            of_metrics = watch_metrics(plan.cluster)
+            metric_states = watch_metrics(plan.cluster)
             finished = run(plan, stopwatch)
             scenario = scenario_of(plan.spec, plan.schedule, finished.results)
             ended = summarise_run(order, finished)
-            ended.states = sorted(of_metrics)
+            ended.states = sorted(metric_states)
             ended.has_failpoints = plan.cluster.describe().get("has_failpoints", False)
         except Exception as error:  # noqa: BLE001 (a failed round keeps its settings and its scenario too)
             ended = failed_round(order, error, scratch)

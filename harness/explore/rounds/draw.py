@@ -32,7 +32,7 @@ def draw_next(
         tally: the search so far.
         running: the rounds that other machines are carrying out, with their planned lengths.
         corpus: the rounds of earlier searches.
-        version: the version that TiKV reports; by default its tag counts.
+        version: the version that TiKV reports; empty: use the tag of its image.
         left_s: the time until the search must end.
         length_s: the length of each round, if the user has fixed it.
     """
@@ -52,8 +52,8 @@ def draw_next(
 
 
 def untried_sorts(tally: RoundsTally, version: str = "") -> list[Sort]:
-    """Return the sorts that could share the time of this search, and of which no round has ended."""
-    ended = {each.recipe.sort for each in tally.rounds}
+    """Return the sorts that can draw and are not urgent, but have no ended round yet."""
+    ended = {round_.recipe.sort for round_ in tally.rounds}
     return [sort for sort in _offered(tally, Guide(()), (), version) if not sort.is_urgent and sort.name not in ended]
 
 

@@ -18,30 +18,30 @@ _FOLDERS_OF_OTHERS: Final = 2
 def rounds_by_finding(rounds: Sequence[Round]) -> dict[Key, list[Round]]:
     """Return the rounds that have each finding."""
     groups: dict[Key, list[Round]] = {}
-    for each in rounds:
-        for key in dict.fromkeys(finding.key for finding in each.findings):
-            groups.setdefault(key, []).append(each)
+    for round_ in rounds:
+        for key in dict.fromkeys(finding.key for finding in round_.findings):
+            groups.setdefault(key, []).append(round_)
     return groups
 
 
 def anomaly_groups(rounds: Sequence[Round]) -> frozenset[Key]:
     """Return the key of each finding of the invalid rounds."""
-    return frozenset(rounds_by_finding([each for each in rounds if each.code == ExitCode.ANOMALY]))
+    return frozenset(rounds_by_finding([round_ for round_ in rounds if round_.code == ExitCode.ANOMALY]))
 
 
 def why_no_data(findings: Sequence[Finding], earlier_groups: frozenset[Key]) -> str:
     """Return why an invalid round keeps no data of its servers; empty if the round is the first of a group."""
-    if all(each.key in earlier_groups or each.only_reported for each in findings):
+    if all(finding.key in earlier_groups or finding.only_reported for finding in findings):
         return "an earlier round of the search had the same finding"
     return ""
 
 
 def deserves_folder(ended: Round, earlier: Sequence[Round]) -> bool:
-    """Return whether a round has a finding of which the earlier rounds have kept too few run folders."""
-    kept = rounds_by_finding([each for each in earlier if each.folder])
+    """Return whether to keep a round's folder: the earlier rounds have kept too few folders for one of its findings."""
+    kept = rounds_by_finding([round_ for round_ in earlier if round_.folder])
 
-    def most(finding: Finding) -> int:
-        needs_many = not finding.match if finding.only_reported else ended.code == ExitCode.ANOMALY
+    def most_folders(finding: Finding) -> int:
+        needs_many = (not finding.match) if finding.only_reported else (ended.code == ExitCode.ANOMALY)
         return _FOLDERS_OF_ANOMALY if needs_many else _FOLDERS_OF_OTHERS
 
-    return any(len(kept.get(each.key, ())) < most(each) for each in ended.findings)
+    return any(len(kept.get(finding.key, ())) < most_folders(finding) for finding in ended.findings)

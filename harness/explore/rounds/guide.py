@@ -1,4 +1,4 @@
-"""Judges from the states that rounds have reached which recipes are likely to reach new ones.
+"""Estimates which recipes are likely to reach new states, from the states that earlier rounds have reached.
 
 The states that few rounds have reached estimate how many the next such round will add (Good and Turing; for fuzzing,
 see Böhme, "STADS", TOSEM 2018). A guide only chooses among rounds, and has no part in any verdict.
@@ -25,7 +25,7 @@ from quorumquake.harness.explore.rounds.tally import Recipe, Round
 _CANDIDATES: Final = 12  # recipes for each round
 _WORTH: Final = {1: 9, 2: 2, 3: 1}  # of a rare state, by the number of rounds that have reached it
 _LOG_WEIGHT: Final = 10  # a new place in the log predicts new code best; one event can move dozens of metrics
-_STARVED_SHARE: Final = 0.05  # of the rounds of a workload may have too few operations
+_STARVED_SHARE: Final = 0.05  # the share of a workload's rounds that may have too few operations
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 
 
@@ -39,8 +39,8 @@ def new_states(rounds: Iterable[Round]) -> list[set[str]]:
     """Return for each round the states that no round before it had reached."""
     seen: set[str] = set()
     added = []
-    for each in rounds:
-        added.append(states_of(each) - seen)
+    for round_ in rounds:
+        added.append(states_of(round_) - seen)
         seen |= added[-1]
     return added
 
@@ -51,59 +51,61 @@ def starvation_of(ended: Round) -> list[Finding]:
 
 
 class Guide:
-    """What these rounds say about the next one."""
+    """Rates recipes for the next round by the rare states that ``rounds`` have reached."""
 
     def __init__(self, rounds: Sequence[Round]) -> None:
         self._rounds = rounds
-        self._reached_by = Counter(state for each in rounds for state in states_of(each))
-        self._yields: dict[str, list[int]] = defaultdict(list)  # the worth of the rounds with each ingredient
-        self._hope = 1
-        for each in rounds:
-            worth = self.worth(each)
-            self._hope = max(self._hope, 2 * worth)
-            for ingredient in _ingredients(each.recipe):
-                self._yields[ingredient].append(worth)
+        self._reached_by = Counter(state for round_ in rounds for state in states_of(round_))
+        self._worths: dict[str, list[int]] = defaultdict(list)  # the worth of the rounds with each ingredient
+        self._imagined_worth = 1
+        for round_ in rounds:
+            worth = self.worth(round_)
+            self._imagined_worth = max(self._imagined_worth, 2 * worth)
+            for ingredient in _ingredients(round_.recipe):
+                self._worths[ingredient].append(worth)
 
     def uncommon(self, states: Iterable[str]) -> list[str]:
-        """Return the states whose count one more round still changes for a guide. A tally needs no others."""
+        """Return the states that so few rounds have reached that they still have a worth. A tally needs no others."""
         return [state for state in states if self._reached_by[state] <= max(_WORTH)]
 
     def untried(self, workloads: Sequence[str]) -> list[str]:
-        """Return those of the workloads that no round has had, or else those that have had only one API version."""
-        tried = {each.recipe.workload for each in self._rounds}
+        """Return the workloads that no round has had, or else the workloads that have had only one API version."""
+        tried = {round_.recipe.workload for round_ in self._rounds}
         new = [name for name in workloads if name not in tried]
         return new or [name for name in workloads if self.missing_version(name)]
 
     def missing_version(self, workload: str) -> int | None:
         """Return the other API version if all rounds of a workload drew the same. Each has its own code in TiKV."""
-        drawn = {each.recipe.options.get(API_VERSION) for each in self._rounds if each.recipe.workload == workload}
+        drawn = {
+            round_.recipe.options.get(API_VERSION) for round_ in self._rounds if round_.recipe.workload == workload
+        }
         if drawn == {1}:
             return 2
         return 1 if drawn == {2} else None
 
     def starves(self, workload: str) -> bool:
         """Return whether too many rounds of a workload had too few operations for a verdict."""
-        rounds = [each for each in self._rounds if each.recipe.workload == workload]
-        starved = sum(bool(starvation_of(each)) for each in rounds)
+        rounds = [round_ for round_ in self._rounds if round_.recipe.workload == workload]
+        starved = sum(bool(starvation_of(round_)) for round_ in rounds)
         return starved > _STARVED_SHARE * len(rounds)
 
     def most_promising(self, draw_candidate: Callable[[], Recipe]) -> Recipe:
         """Draw several recipes, and return the one that is most likely to reach new states."""
-        return max((draw_candidate() for _ in range(_CANDIDATES)), key=self._promise)
+        return max((draw_candidate() for _ in range(_CANDIDATES)), key=self._expected_worth)
 
-    def _promise(self, recipe: Recipe) -> float:
+    def _expected_worth(self, recipe: Recipe) -> float:
         """Return the mean worth of the rounds that had a recipe's nemeses and options.
 
         Each nemesis and option also counts one imagined round that is better than all real rounds. So an untried
         option comes first, and an option that had bad luck gets another chance.
         """
-        return fmean(fmean([self._hope, *self._yields[each]]) for each in _ingredients(recipe))
+        return fmean(fmean([self._imagined_worth, *self._worths[ingredient]]) for ingredient in _ingredients(recipe))
 
     def draw_parent(self, stream: Stream, workloads: Sequence[str]) -> Recipe | None:
         """Draw a recipe to vary, by the worth of its round; None if no round of these workloads has a rare state."""
         # A variant would lose the theme of a round, and the sort of that round draws the theme again anyway.
-        judged = [each for each in self._rounds if each.has_verdict and not each.recipe.theme]
-        bounds = list(accumulate(self.worth(each) if each.recipe.workload in workloads else 0 for each in judged))
+        judged = [round_ for round_ in self._rounds if round_.has_verdict and not round_.recipe.theme]
+        bounds = list(accumulate(self.worth(round_) if round_.recipe.workload in workloads else 0 for round_ in judged))
         if len(judged) < _FRESH_ROUNDS or not bounds[-1]:
             return None
         return judged[bisect.bisect_right(bounds, stream.below(bounds[-1]))].recipe
@@ -119,7 +121,10 @@ class Guide:
 
 
 def _ingredients(recipe: Recipe) -> list[str]:
-    """Return what the guide chooses. Large or slow clusters serve few operations, so they keep their small share."""
+    """Return the parts of a recipe that the guide rates.
+
+    The options of the cluster are not among them: large or slow clusters serve few operations, and must stay rare.
+    """
     options = {name: value for name, value in recipe.options.items() if name not in OF_CLUSTERS}
     limits = [f"small {name}" for name in options.pop(SMALL_LIMITS, "").split(",")]
     theme = [f"({recipe.theme})"] if recipe.theme else []

@@ -10,15 +10,15 @@ from quorumquake.reports.explore.rounds_views import round_numbers
 
 
 def harm_words(tally: RoundsTally) -> dict[str, str]:
-    """Say for the label of each new broken rule whether the search has shown harm."""
+    """Return a sentence for each new broken rule, by its label, on whether the search has shown its harm."""
     words = {}
     for label, rounds in new_rules(tally).items():
-        tried = [each.number for each in tally.rounds if each.number in tally.follow_ups.get(label, ())]
+        tried = [round_.number for round_ in tally.rounds if round_.number in tally.follow_ups.get(label, ())]
         if harmed := next(filter(harm_in, rounds), None):
             which = f"Round {harmed.number}{', a variant,' if harmed.number in tried else ''}"
             words[label] = f"{which} broke this rule and had the anomaly {harm_in(harmed)}, which may be its harm."
         elif tried:
-            again = sum(each.number in tried for each in rounds)
+            again = sum(round_.number in tried for round_ in rounds)
             variants = f"{count(len(tried), 'variant')} ({round_numbers(tried)})"
             words[label] = f"{variants} showed no harm of it; {again or 'none'} broke the rule again."
         else:
@@ -39,6 +39,8 @@ def new_rules(tally: RoundsTally) -> dict[str, list[Round]]:
 def harm_in(ended: Round) -> str:
     """Return the name of a round's anomaly that is neither a broken rule nor a known bug; empty if there is none."""
     names = (
-        each.name for each in ended.findings if each.name != BROKEN_RULE and not (each.match or each.only_reported)
+        finding.name
+        for finding in ended.findings
+        if finding.name != BROKEN_RULE and not (finding.match or finding.only_reported)
     )
     return next(names, "") if ended.code == ExitCode.ANOMALY else ""

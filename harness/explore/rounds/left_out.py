@@ -38,7 +38,7 @@ class Trigger(NamedTuple):
         what: the trigger as a phrase.
         trials: the trials that leave the trigger out.
         when: a round has the trigger if each of these options has one of these values.
-        instead: the options that remove it.
+        instead: the options that remove the trigger.
         workload: the only workload that has the trigger; empty for all.
         workload_option: an option of that workload which is then ``off`` by default.
         limit: a name of ``--small-limits`` to leave out.
@@ -70,7 +70,7 @@ class Trigger(NamedTuple):
         return bool(self.when) and all(options.get(name) in values for name, values in self.when.items())
 
 
-# The changes that remove one trigger never bring another one in.
+# The changes that remove one trigger never introduce another trigger.
 TRIGGERS: Final = (
     *(
         Trigger(
@@ -120,7 +120,7 @@ TRIGGERS: Final = (
     ),
     Trigger("hidden-lock", "the small limit memory-locks in programs", _PROGRAMS, limit="memory-locks"),
     Trigger("pd-leader-hangs", "the outage in which PD's disk hangs", _RUNS, theme="PD's disk hangs"),
-    # Each cluster in Docker turns this off by itself.
+    # Every cluster in Docker disables this trigger by default, so the entry changes no option.
     Trigger(
         "unpersisted-apply-panic",
         "applying unpersisted entries, unless your settings ask for that",
@@ -132,7 +132,7 @@ TRIGGERS: Final = (
 def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
     """Decide what a search leaves out, note that in its tally, and return sentences for the user.
 
-    ``version`` is the one that TiKV reports; by default its tag counts.
+    ``version`` is the version that TiKV reports; if it is empty, the tag of the image counts.
     """
     given = tally.given
     version = version or version_in(given)
@@ -150,23 +150,23 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
         elif not trigger.theme or any(trigger.theme in themes for themes in tally.themes.values()):
             tally.left_out.append(entry)
             tally.themes = {sort: _without(themes, trigger.theme) for sort, themes in tally.themes.items()}
-    untested = "; ".join(each.phrase for each in tally.left_out)
+    untested = "; ".join(omission.phrase for omission in tally.left_out)
     return [f"untested, because of known bugs: {untested}", *warnings] if untested else warnings
 
 
 def without_triggers(recipe: Recipe, tally: RoundsTally) -> Recipe:
     """Return a drawn round without the triggers that its search leaves out. The user's own options stay."""
-    left_out = {(each.finding, each.trigger) for each in tally.left_out}
-    possible = [each for each in TRIGGERS if each.concerns(sort_of(recipe).trials, recipe.workload)]
-    triggers = [each for each in possible if (each.finding, each.what) in left_out]
+    left_out = {(omission.finding, omission.trigger) for omission in tally.left_out}
+    possible = [trigger for trigger in TRIGGERS if trigger.concerns(sort_of(recipe).trials, recipe.workload)]
+    triggers = [trigger for trigger in possible if (trigger.finding, trigger.what) in left_out]
     options = recipe.options
     for trigger in triggers:
         if trigger.is_in(options | tally.given):
             options = _avoiding(trigger, options, tally.given)
         if trigger.limit in (limits := _limits(options)):
             options = _changed(options, SMALL_LIMITS, ",".join(_without(limits, trigger.limit)) or None)
-    kinds = [each.requests if recipe.workload == SINGLE_REQUESTS else each.steps for each in triggers]
-    return replace(recipe, options=options, without=tuple(kind for each in kinds for kind in each))
+    kinds = [trigger.requests if recipe.workload == SINGLE_REQUESTS else trigger.steps for trigger in triggers]
+    return replace(recipe, options=options, without=tuple(kind for group in kinds for kind in group))
 
 
 def _is_asked_for(trigger: Trigger, given: Mapping[str, Any]) -> bool:
@@ -185,11 +185,11 @@ def _avoiding(trigger: Trigger, options: dict[str, Any], given: Mapping[str, Any
 
 
 def _changed(options: Mapping[str, Any], name: str, value: Any) -> dict[str, Any]:
-    return {key: each for key, each in {**options, name: value}.items() if each is not None}
+    return {key: option_value for key, option_value in {**options, name: value}.items() if option_value is not None}
 
 
 def _without(names: Sequence[str], name: str) -> tuple[str, ...]:
-    return tuple(each for each in names if each != name)
+    return tuple(other for other in names if other != name)
 
 
 def _limits(options: Mapping[str, Any]) -> list[str]:

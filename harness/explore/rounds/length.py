@@ -26,18 +26,20 @@ def next_length_s(rounds: Sequence[Round]) -> int:
     if not rounds:
         return _FIRST_S
     lengths = [
-        _TESTING_PER_OVERHEAD * each.overhead_s for each in rounds if each.testing_s and not each.is_first_on_machine
+        _TESTING_PER_OVERHEAD * round_.overhead_s
+        for round_ in rounds
+        if round_.testing_s and not round_.is_first_on_machine
     ]
     return min(max(math.ceil(median_low([SHORTEST_S, *lengths])), SHORTEST_S), _LONGEST_S)
 
 
 def recurring_overhead_s(sort: Sort, ended: Round) -> float:
-    """Return the overhead of a round of this sort, without the builds and pulls that a first round may have had."""
+    """Return the overhead of a round, without the builds and pulls that the first round on a machine may have had."""
     return min(ended.overhead_s, sort.overhead_s) if ended.is_first_on_machine else ended.overhead_s
 
 
 def fits(sort: Sort, rounds: Sequence[Round], left_s: float, fixed_s: float | None) -> bool:
-    """Return whether a round of this sort can end within ``left_s``. The user may have fixed its length."""
+    """Return whether a round of this sort can end within ``left_s``. ``fixed_s`` is the user's length, if any."""
     return (fixed_s or sort.shortest_s) + _overhead_s(sort, rounds) <= left_s
 
 
@@ -48,11 +50,13 @@ def length_within(sort: Sort, rounds: Sequence[Round], left_s: float, waiting: i
 
 
 def _overhead_s(sort: Sort, rounds: Sequence[Round]) -> float:
-    measured = [recurring_overhead_s(sort, each) for each in rounds if each.testing_s and each.recipe.sort == sort.name]
+    measured = [
+        recurring_overhead_s(sort, round_) for round_ in rounds if round_.testing_s and round_.recipe.sort == sort.name
+    ]
     return _OVERHEAD_MARGIN * median(measured or [sort.overhead_s])
 
 
 def saved_for_shrinking_s(rounds: Sequence[Round]) -> float:
     """Return how long the next round may shrink programs. All the time of a round with a failed program counts."""
-    used_s = sum(each.testing_s for each in rounds if any(finding.program for finding in each.findings))
-    return max(0.0, SHRINK_SHARE * sum(each.testing_s + each.overhead_s for each in rounds) - used_s)
+    used_s = sum(round_.testing_s for round_ in rounds if any(finding.program for finding in round_.findings))
+    return max(0.0, SHRINK_SHARE * sum(round_.testing_s + round_.overhead_s for round_ in rounds) - used_s)

@@ -1,4 +1,4 @@
-"""The order for one round, which a search sends to a machine, and what all sorts need to carry an order out."""
+"""The order for one round, which a search sends to a machine, and the helpers with which all sorts carry it out."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
         left_s: the time until the search must end.
         lockstep: ``--against`` and ``--changes``, which ``given`` lacks.
         shrink_s: the time that the search has left for shrinking.
-        changed_code: the lines of ``--diff`` that the stores count.
+        changed_code: the lines of ``--diff`` whose executions the stores count.
     """
 
     number: int

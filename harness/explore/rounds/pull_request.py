@@ -28,7 +28,7 @@ def require_single_requests(tally: RoundsTally) -> None:
 
 
 def add_diff(tally: RoundsTally, file: str, resumed: Path | None) -> None:
-    """Put the diff into the tally of a new search. Raise a UsageError if a continued one had another."""
+    """Put the diff into the tally of a new search. Raise a UsageError if a resumed search had another diff."""
     diff = read_diff(Path(file), say) if file else None
     if not resumed:
         tally.diff = diff
@@ -37,12 +37,12 @@ def add_diff(tally: RoundsTally, file: str, resumed: Path | None) -> None:
 
 
 def describe_diff(tally: RoundsTally) -> list[str]:
-    """Say at what the search aims, and what it measures."""
+    """Return sentences on what the search aims at and measures; none without ``--diff``."""
     return [describe_aims(tally.diff), announcement(tally.changed_code)] if tally.diff and tally.changed_code else []
 
 
 def written_lcov(summary: RoundsSummary) -> str:
-    """Return the path of the file; empty without counters, or after an error, which must not hide the findings."""
+    """Write the lcov file, and return its path; empty without counters, or after an error, which is only printed."""
     try:
         path = summary.changed_lines and write_lcov(summary.changed_lines, Path(summary.folder))
     except (QuorumquakeError, OSError) as error:

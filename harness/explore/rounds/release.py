@@ -13,7 +13,7 @@ from quorumquake.nemesis.failpoint_faults import FailpointDelay, FailpointPanic
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.setting_faults import SettingChange
 
-# By the kind of a fault: the parameter with its names, and whether a version ignores one.
+# For each kind of fault: the parameter that lists failpoints or settings, and a test whether a version ignores a name.
 _NAMED: Final = {
     FailpointDelay.kind: ("points", lacks),
     FailpointPanic.kind: ("points", lacks),
@@ -23,13 +23,13 @@ _NAMED: Final = {
 
 def oldest(versions: Iterable[str]) -> str:
     """Return the oldest of the versions that several machines have for one tag; empty if none has numbers."""
-    numbered = {release: each for each in versions if (release := release_of(each))}
+    numbered = {release: version for version in versions if (release := release_of(version))}
     return numbered[min(numbered)] if numbered else ""
 
 
 def without_lacking(schedule: Schedule, version: str) -> Schedule:
     """Return a schedule whose faults name no failpoint and no setting that a TiKV of this version ignores."""
-    return replace(schedule, faults=tuple(filter(None, (_fitted(each, version) for each in schedule.faults))))
+    return replace(schedule, faults=tuple(filter(None, (_fitted(fault, version) for fault in schedule.faults))))
 
 
 def _fitted(fault: PlannedFault, version: str) -> PlannedFault | None:

@@ -35,7 +35,7 @@ class Turn:
         stream: the random numbers for this round.
         tally: the search so far.
         running: the rounds that other machines are carrying out, with their planned lengths.
-        given: the options that the user has fixed. ``version`` is the one that TiKV reports, if that is known.
+        given: the options that the user has fixed. ``version`` is the version that TiKV reports, if it is known.
         nemeses: the nemeses from which every sort may draw.
         themes: the themes of this sort that all machines offer.
         guide: estimates which recipes reach new states.
@@ -78,14 +78,14 @@ class Sort(ABC):
     Attributes:
         name: its name in tallies, which must never change.
         title: its rounds, for the user.
-        trials: the trials that its rounds consist of. ``--only-new`` leaves out the triggers of known bugs in those.
+        trials: the trials that its rounds consist of. ``--only-new`` leaves known bugs' triggers out of them.
         own_nemeses: nemeses that no other sort may draw. A search without ``--nemesis`` has them.
-        ruled_out_by: the options with which the search draws no such round, and says so.
+        ruled_out_by: if the user gives one of these options, the search draws no such round, and says so.
         theme_phrase: how a search prints the theme of a round; empty if the theme says nothing to the user.
-        is_urgent: whenever it can draw, it precedes the sorts that share the time.
+        is_urgent: whether the sort, whenever it can draw, precedes the sorts that share the time.
         weight: multiplies its share of the time.
-        shortest_s: a round must test for that long to reach a verdict.
-        overhead_s: the estimate for the rest of a round's time, until the search has measured that.
+        shortest_s: the shortest testing time in which a round can reach a verdict.
+        overhead_s: the estimate for the rest of a round's time, until the search has measured it.
     """
 
     name: ClassVar[str]
@@ -128,7 +128,7 @@ class Sort(ABC):
         return False
 
     def comes_first(self, turn: Turn) -> bool:
-        """Return whether the user's options depend on a round of this sort now."""
+        """Return whether the user's options require that the next round is of this sort."""
         del turn
         return False
 

@@ -42,15 +42,15 @@ _FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round
 
 
 class Rounds(Source[RoundResult]):
-    """Draws the rounds that follow those of a tally, and adds them to it.
+    """Draws the next rounds of a search, and adds each ended round to its tally.
 
     Args:
         folder: the folder of the search.
         tally: the search so far.
-        length_s: the length of each round; None adapts it to the overhead.
+        length_s: the length of each round; None adapts the length to the overhead.
         accepted: the entries of ``--known``.
-        corpus: that of ``--corpus``.
-        version: the version that TiKV reports; by default its tag counts.
+        corpus: the corpus of ``--corpus``, if any.
+        version: the version that TiKV reports; empty: use the tag of its image.
         deadline: by ``time.monotonic``, when the last round must have ended. The first round begins in any case.
         jobs: how many rounds run at a time.
     """
@@ -93,7 +93,7 @@ class Rounds(Source[RoundResult]):
             return None
         recipe = without_triggers(recipe, tally)
         sort = sort_of(recipe)
-        waiting = sum(not tally.sorts_drawn.get(each.name) for each in untried_sorts(tally, self._version))
+        waiting = sum(not tally.sorts_drawn.get(other.name) for other in untried_sorts(tally, self._version))
         length_s = self._length_s or length_within(sort, tally.rounds, left_s, waiting // self._jobs)
         scratch = None if worker.address else str(self._folder)
         given, groups = tally.given_to_all, anomaly_groups(tally.rounds)
@@ -114,7 +114,7 @@ class Rounds(Source[RoundResult]):
         return partial(run_round, order)
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:
-        """Add a round that has begun to the tally, and give up a machine on which none begins."""
+        """Add a round that has begun to the tally, and stop using a machine on which rounds fail to begin."""
         planned = self._running.pop(place)
         ended = outcome.ended
         if ended.code == ExitCode.INTERRUPTED:
@@ -122,7 +122,8 @@ class Rounds(Source[RoundResult]):
         ended.is_first_on_machine = planned.is_first_on_machine
         if ended.testing_s:
             self._prepared.add(worker.address)
-        has_begun = ended.code != ExitCode.ENVIRONMENT or outcome.archive  # without servers it says nothing on TiKV
+        # A round whose servers never started says nothing about TiKV.
+        has_begun = ended.code != ExitCode.ENVIRONMENT or outcome.archive
         if has_begun:
             self._record(outcome)
         else:
@@ -135,7 +136,7 @@ class Rounds(Source[RoundResult]):
         return Counted.FOUND if ended.code == ExitCode.ANOMALY else Counted.ENDED
 
     def record_loss(self, place: int, error: Exception) -> None:
-        """Give the machine up."""
+        """Stop using the machine whose round was lost."""
         del self._running[place]
         hint = "; `quorumquake cluster clean` removes its cluster" if isinstance(error, ProcessKilled) else ""
         raise WorkerFailure(describe(error)[0] + hint)
@@ -163,7 +164,7 @@ class Rounds(Source[RoundResult]):
         self._add_failpoints()
 
     def _add_failpoints(self) -> None:
-        has_failpoints = any(each.has_failpoints for each in self._tally.rounds)
+        has_failpoints = any(round_.has_failpoints for round_ in self._tally.rounds)
         if has_failpoints and "nemesis" not in self._tally.given and FAILPOINTS not in self._tally.nemeses:
             self._tally.nemeses += (FAILPOINTS,)
             say(f"this build of TiKV has failpoints, so the search also draws {FAILPOINTS}")

@@ -23,7 +23,7 @@ from quorumquake.harness.history.traced_request import TracedRequest
 
 OF_LOG: Final = "log "  # begins the states of log lines
 
-_PAGE_S: Final = 12.0  # for a page of metrics; the rounds that do most have the slowest stores
+_PAGE_S: Final = 12.0  # the timeout for a page of metrics; the busiest rounds have the slowest stores
 _LOG_PLACE: Final = re.compile(rb"\] \[[A-Z]+\] \[(\w+\.rs:\d+)\]")
 _SERIES: Final = re.compile(rb"\ntikv_(?!engine_)(\w++)(?<!_bucket)(?<!_sum)(\{[^}\n]*\})? (?!0\n)")
 _GAUGE: Final = re.compile(rb"# TYPE tikv_(\w+) gauge")
@@ -34,7 +34,7 @@ _OF_PEERS: Final = ("vote", "transfer-vote", "snapshot")
 def recorded_states(folder: RunFolder) -> set[str]:
     """Return the states in the logs, the request trace and the messages of a run. Any of these may be missing."""
     states = answer_states(RequestTrace(folder).each_between(0, sys.maxsize))
-    states |= order_states(each for batch in MessageRecord(folder).batches() for each in batch.messages)
+    states |= order_states(message for batch in MessageRecord(folder).batches() for message in batch.messages)
     for path in folder.logs.glob("*.log"):
         with contextlib.suppress(OSError), path.open("rb") as lines:
             states |= log_states(lines)
@@ -70,11 +70,13 @@ def metric_states(page: bytes) -> set[str]:
 
 
 def answer_states(requests: Iterable[TracedRequest]) -> set[str]:
-    """Return each type of request with each kind of error, or each decision on a transaction, that it got."""
+    """Return a state for each pair of a request's type and its answer: the error, or the decision on a transaction."""
     return {
-        " ".join(filter(None, ("answer", each.type, each.answer.error, each.answer.action, each.answer.status)))
-        for each in requests
-        if each.answer
+        " ".join(
+            filter(None, ("answer", request.type, request.answer.error, request.answer.action, request.answer.status))
+        )
+        for request in requests
+        if request.answer
     }
 
 
@@ -98,4 +100,4 @@ def _events_in(message: Message) -> Iterator[tuple[str, int]]:
     """Yield each event with a number that is the same in all messages about it."""
     if message.type in _OF_PEERS:
         yield message.type, message.index if message.type == "snapshot" else message.term
-    yield from ((each.command.kind, each.index) for each in message.entries if each.command.kind in CARRIED_CHANGES)
+    yield from ((entry.command.kind, entry.index) for entry in message.entries if entry.command.kind in CARRIED_CHANGES)

@@ -40,14 +40,14 @@ from quorumquake.reports.explore.rounds import (
 from quorumquake.reports.explore.rounds_views import round_numbers
 from quorumquake.reports.words.known_matches import entries_of
 
-_TRAITS: Final = 6  # the most that a finding names
+_TRAITS: Final = 6  # the most traits that a finding names
 _BY_CHANCE: Final = 0.05  # the accepted risk that a finding names a trait which has nothing to do with it
 
 
 def code_of_rounds(rounds: Sequence[Round]) -> ExitCode:
     """Return the worst exit code of the rounds, but let a few unknown rounds pass if none saw anything wrong."""
-    codes = [each.code for each in rounds]
-    suspicious = sum(each.is_suspicious for each in rounds)
+    codes = [round_.code for round_ in rounds]
+    suspicious = sum(round_.is_suspicious for round_ in rounds)
     if may_forgive(codes.count(ExitCode.UNKNOWN), suspicious=suspicious, trials=len(codes)):
         codes = [code for code in codes if code != ExitCode.UNKNOWN]
     return worst_code(codes)
@@ -60,15 +60,15 @@ def code_of_search(tally: RoundsTally) -> ExitCode:
 
 
 def why_blind(tally: RoundsTally) -> list[str]:
-    """Return why valid rounds do not make the search valid."""
-    reasons = [f"no round with a verdict had {each}" for each in _missed(tally)]
-    if tally.given.get("broken-rules") == "fail" and not any(each.rule_checks for each in tally.rounds):
+    """Return the reasons why the search is at best unknown, even if its rounds are valid."""
+    reasons = [f"no round with a verdict had {missed}" for missed in _missed(tally)]
+    if tally.given.get("broken-rules") == "fail" and not any(round_.rule_checks for round_ in tally.rounds):
         reasons.append(NO_RULE_CHECKED)
-    if tally.lockstep and not _in_lockstep(tally):
+    if tally.lockstep and not _lockstep_rounds(tally):
         reasons.append(NOT_COMPARED)
-    doubted = dict.fromkeys(name for each in tally.rounds for name in each.doubted)
+    doubted = dict.fromkeys(name for round_ in tally.rounds for name in round_.doubted)
     reasons += [f"a round had {name} on a crowded machine: repeat it on a calm one" for name in doubted]
-    if suspicious := [each.number for each in tally.rounds if each.is_suspicious and not each.doubted]:
+    if suspicious := [round_.number for round_ in tally.rounds if round_.is_suspicious and not round_.doubted]:
         reasons.append(f"the unknown {round_numbers(suspicious)} may have seen something wrong")
     if (changed := _changed_lines(tally)) and changed.is_untested:
         reasons.append(NOT_SEEN if changed.lost or changed.why_unmeasured else NOT_RUN)
@@ -78,33 +78,33 @@ def why_blind(tally: RoundsTally) -> list[str]:
 def _missed(tally: RoundsTally) -> list[str]:
     """Return the workload, the nemeses and the checks that the user has named, and that no judged round had."""
     given = tally.given
-    judged = [each for each in tally.rounds if each.has_verdict]
+    judged = [round_ for round_ in tally.rounds if round_.has_verdict]
     if not judged:  # the search is not valid anyway
         return []
     tested = _tested_nemeses(judged)
     missed = [f"--nemesis {name}" for name in NemesisOption.of(given.get("nemesis", ())).named if name not in tested]
-    if tally.workload and all(each.recipe.workload != tally.workload for each in judged):
+    if tally.workload and all(round_.recipe.workload != tally.workload for round_ in judged):
         missed.append(f"the workload {tally.workload}")
-    if given.get("record-messages") and not any(each.rule_checks for each in judged):
+    if given.get("record-messages") and not any(round_.rule_checks for round_ in judged):
         missed.append("--record-messages")
     # A run with this option has a verdict only if it has judged its leaks, but programs judge none.
-    if given.get("leaks") == "fail" and all(sort_of(each.recipe).trials != "runs" for each in judged):
+    if given.get("leaks") == "fail" and all(sort_of(round_.recipe).trials != "runs" for round_ in judged):
         missed.append("--leaks fail")
     return missed
 
 
 def _tested_nemeses(judged: Sequence[Round]) -> set[str]:
-    return {name for each in judged for name in each.recipe.nemeses if name not in each.unverified}
+    return {name for round_ in judged for name in round_.recipe.nemeses if name not in round_.unverified}
 
 
 def _changed_lines(tally: RoundsTally) -> ChangedLines | None:
-    """Add up the counts of the rounds with a verdict, because nothing has judged what the others ran."""
-    counts = [each.line_counts for each in tally.rounds if each.has_verdict]
+    """Add up the counts of the rounds with a verdict, because no checker has judged the other rounds."""
+    counts = [round_.line_counts for round_ in tally.rounds if round_.has_verdict]
     return tally.changed_code and changed_lines(tally.changed_code, counts)
 
 
-def _in_lockstep(tally: RoundsTally) -> int:
-    return sum(each.has_verdict and each.recipe.workload == SINGLE_REQUESTS for each in tally.rounds)
+def _lockstep_rounds(tally: RoundsTally) -> int:
+    return sum(round_.has_verdict and round_.recipe.workload == SINGLE_REQUESTS for round_ in tally.rounds)
 
 
 def summarise_search(
@@ -114,10 +114,10 @@ def summarise_search(
     rounds = tally.rounds
     reached: Counter[str] = Counter()
     faults: Counter[str] = Counter()
-    for each in rounds:
-        reached.update(each.reached)
-        faults.update(each.faults)
-    tested = _tested_nemeses([each for each in rounds if each.has_verdict])
+    for round_ in rounds:
+        reached.update(round_.reached)
+        faults.update(round_.faults)
+    tested = _tested_nemeses([round_ for round_ in rounds if round_.has_verdict])
     harm = harm_words(tally)
     progress = list(map(_progress_of, rounds, new_states(rounds)))
     return RoundsSummary(
@@ -125,25 +125,27 @@ def summarise_search(
         seed=tally.seed,
         exit_code=code,
         rounds=len(rounds),
-        verdicts=dict(Counter(verdict_of(each.code) for each in rounds)),
-        testing_s=round(sum(each.testing_s for each in rounds), 1),
-        overhead_s=round(sum(each.overhead_s for each in rounds), 1),
-        states=sum(each.new_states for each in progress),
+        verdicts=dict(Counter(verdict_of(round_.code) for round_ in rounds)),
+        testing_s=round(sum(round_.testing_s for round_ in rounds), 1),
+        overhead_s=round(sum(round_.overhead_s for round_ in rounds), 1),
+        states=sum(round_.new_states for round_ in progress),
         reached=dict(reached),
         faults=dict(faults.most_common()),
         untested=[name for name in tally.nemeses if name not in tested],
-        findings=[replace(each, harm=harm.get(each.signature, "")) for each in grouped_findings(rounds, folder)],
-        known=entries_of(each.known for each in rounds),
+        findings=[
+            replace(finding, harm=harm.get(finding.signature, "")) for finding in grouped_findings(rounds, folder)
+        ],
+        known=entries_of(round_.known for round_ in rounds),
         interrupted=interrupted,
-        recorded_rounds=sum(each.messages > 0 for each in rounds),
-        messages=sum(each.messages for each in rounds),
-        rule_checks=sum(each.rule_checks for each in rounds),
+        recorded_rounds=sum(round_.messages > 0 for round_ in rounds),
+        messages=sum(round_.messages for round_ in rounds),
+        rule_checks=sum(round_.rule_checks for round_ in rounds),
         progress=progress,
         left_out=tally.left_out,
         blind=why_blind(tally),
         against=tally.lockstep.get("against", ""),
-        lockstep_rounds=_in_lockstep(tally) if tally.lockstep else 0,
-        aimed=dict(Counter(each.recipe.component for each in rounds if each.recipe.component)),
+        lockstep_rounds=_lockstep_rounds(tally) if tally.lockstep else 0,
+        aimed=dict(Counter(round_.recipe.component for round_ in rounds if round_.recipe.component)),
         changed_lines=_changed_lines(tally),
         untried=[sort.title for sort in untried_sorts(tally, version)],
     )
@@ -165,26 +167,28 @@ def _progress_of(ended: Round, states: set[str]) -> RoundProgress:
 
 def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFinding]:
     """Return each different finding with its rounds, anomalies first. ``folder`` is that of the search."""
-    valid = [each for each in rounds if each.code == ExitCode.VALID]
+    valid = [round_ for round_ in rounds if round_.code == ExitCode.VALID]
     findings = []
     for key, failing in rounds_by_finding(rounds).items():
         # A round's report and bug report are about its first finding.
-        shown = min(failing, key=lambda each, key=key: (not each.folder, each.findings[0].key != key))
-        finding = next(each for each in shown.findings if each.key == key)
+        shown = min(failing, key=lambda round_, key=key: (not round_.folder, round_.findings[0].key != key))
+        finding = next(finding for finding in shown.findings if finding.key == key)
         report = folder / shown.folder / REPORT
         scenario, repeat = _how_to_repeat(shown, finding, folder)
-        compared = [each for each in valid if finding.name != BROKEN_RULE or (each.messages and each not in failing)]
+        compared = [
+            round_ for round_ in valid if finding.name != BROKEN_RULE or (round_.messages and round_ not in failing)
+        ]
         findings.append(
             RoundsFinding(
                 name=finding.name,
-                code=ExitCode.VALID if finding.only_reported else worst_code(each.code for each in failing),
+                code=ExitCode.VALID if finding.only_reported else worst_code(round_.code for round_ in failing),
                 summary=finding.summary,
-                rounds=sorted(each.number for each in failing),
+                rounds=sorted(round_.number for round_ in failing),
                 shared=shared_traits(failing, compared),
                 scenario=scenario,
                 repeat=repeat,
                 report=str(report) if shown.folder and report.exists() else "",
-                folders=[str(folder / each.folder) for each in failing if each.folder],
+                folders=[str(folder / round_.folder) for round_ in failing if round_.folder],
                 signature=key[1],
                 folder=str(folder / shown.folder / Path(finding.program).parent) if shown.folder else "",
                 recognised=finding.recognised,
@@ -212,8 +216,8 @@ def shared_traits(failing: Sequence[Round], valid: Sequence[Round]) -> list[Shar
 
     This is Fisher's exact test, with Bonferroni's correction for the number of traits that the rounds have.
     """
-    in_failing = Counter(trait for each in failing for trait in _traits(each))
-    in_valid = Counter(trait for each in valid for trait in _traits(each))
+    in_failing = Counter(trait for round_ in failing for trait in _traits(round_))
+    in_valid = Counter(trait for round_ in valid for trait in _traits(round_))
     ways = math.comb(len(failing) + len(valid), len(failing))
     traits = len(in_failing | in_valid)
 

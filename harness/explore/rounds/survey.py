@@ -61,7 +61,7 @@ def preview_engine(sample: RoundOrder) -> EngineSurvey:
         notes += notes_of([plan_run(spec).cluster])
         if wanted := sample.given.get("nemesis"):
             offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
-            select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
+            select(wanted, offer.capabilities, offer.nodes)  # raises if a nemesis is not available
     engine_id = ""
     with suppress(EnvironmentFailure), closing(Engine()) as engine:
         engine_id = engine.info.get("ID", "")
@@ -94,7 +94,7 @@ def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     replicas = replicas_of(spec.docker)
     if "nemesis" in sample.given:
-        select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
+        select(wanted, offer.capabilities, offer.nodes)  # raises if a nemesis is not available
         nemeses = expand(wanted, offer.capabilities, offer.nodes, replicas)
     else:
         reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes, replicas) for name in wanted}
@@ -102,8 +102,8 @@ def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:
         notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
     notes += describe_ruled_out(sample.given, {sort.name: sort.ruled_out_by for sort in SORTS})
     offers = {sort.name: sort.offer(msgspec.structs.replace(sample, version=version), plan, nemeses) for sort in SORTS}
-    notes += [note for each in offers.values() for note in each.notes]
-    themes = {name: each.themes for name, each in offers.items() if each.themes}
+    notes += [note for sort_offer in offers.values() for note in sort_offer.notes]
+    themes = {name: sort_offer.themes for name, sort_offer in offers.items() if sort_offer.themes}
     changed_code = diff and find_changed_code(diff, f"{spec.docker.kv_image}:{spec.docker.version}")
     return EngineSurvey(engine_id, nemeses, tuple(notes), themes, version, changed_code)
 

@@ -27,7 +27,7 @@ class Recipe(msgspec.Struct, frozen=True):
         seed: the seed of the run. It decides the settings of the stores, and the times and triggers of the faults.
         options: the drawn options of ``quorumquake run``, as a user would write them.
         workload_options: the drawn options of the workload.
-        theme: names what the round's sort has built the round around, and only that sort interprets the name. Other
+        theme: the subject of the round, such as one outage. Only the round's sort interprets the name. Other
             code prints it, and keeps the workload and the nemeses of such a round together.
         without: the kinds of steps that its programs leave out, because of known bugs.
         sort: the name of the sort that carries the round out.
@@ -65,7 +65,7 @@ class Round(msgspec.Struct):
     Attributes:
         number: its number in the search, from 1.
         code: the exit code of its run.
-        findings: why it is not valid, and then the broken rules that are only reported.
+        findings: why the round is not valid, and then the broken rules that are only reported.
         testing_s: the time from its first operation to its last one.
         overhead_s: the rest of its time, for starting and stopping the cluster, and for check and report.
         reached: how often the servers did each thing that the run measured.
@@ -75,15 +75,15 @@ class Round(msgspec.Struct):
         known: the entries of ``--known``, with the anomalies that they cover.
         folder: the name of its run folder in the folder of the search; empty if the search did not keep it.
         messages: how many messages between the stores it has recorded.
-        rule_checks: how many cases of the rules these have decided.
+        rule_checks: how many cases of the rules these messages have decided.
         states: what the stores did (``states.py``), without what was already common in this search.
         has_failpoints: whether its stores were built with failpoints.
         is_first_on_machine: no round had tested on its machine since the search began or resumed. So its overhead may
             include builds and pulls.
-        crowding: as in ``Results``; empty if none was measured.
-        doubted: the anomalies that rest on time, and that prove nothing because of that crowding.
+        crowding: the resource contention on the machine, as in ``Results``; empty if none was measured.
+        doubted: the anomalies that depend on timing, and that prove nothing because of the crowding.
         line_counts: how often its stores ran the lines of ``--diff``; None if they did not count.
-        only_fell_short: whether it is unknown only for too few operations or faults, a check out of time, or an
+        only_fell_short: whether the round is unknown only for too few operations or faults, a check out of time, or an
             accepted bug.
         permitted_loss: the transfers that its disaster has lost, if TiKV permits that.
     """
@@ -128,7 +128,7 @@ class RoundsTally(Tally):
     Attributes:
         nemeses: the nemeses from which the search drew last.
         left_out: the triggers of known bugs that the search does not draw.
-        diff: that of ``--diff``. ``changed_code`` is its executable part in the build that the search tested last.
+        diff: the diff of ``--diff``. ``changed_code`` is its executable part in the build that the search tested last.
         sorts_drawn: how many rounds each sort has drawn. Change it through ``count_round``.
         themes: the themes of each sort that the machines offer.
         follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.

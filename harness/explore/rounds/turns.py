@@ -25,14 +25,14 @@ def next_sort(able: Sequence[Sort], tally: RoundsTally, guide: Guide) -> Sort:
 def _furthest_behind(sorts: Sequence[Sort], tally: RoundsTally, guide: Guide) -> Sort:
     """Return the sort that has had the smallest part of its share of the time.
 
-    Half of the time follows the rare states that each sort has reached in a second. The other half does not, because
-    states miss much: a race reaches no new one, and programs record few.
+    Half of the time is divided by the rare states that each sort reaches per second. The other half is not, because
+    states miss much: a race reaches no new state, and programs record few states.
     """
-    rounds = {sort: [each for each in tally.rounds if each.recipe.sort == sort.name] for sort in sorts}
-    cost_s = {sort: fmean([_cost_s(sort, each) for each in own] or [SHORTEST_S]) for sort, own in rounds.items()}
+    rounds = {sort: [round_ for round_ in tally.rounds if round_.recipe.sort == sort.name] for sort in sorts}
+    cost_s = {sort: fmean([_cost_s(sort, round_) for round_ in own] or [SHORTEST_S]) for sort, own in rounds.items()}
     reach = {sort: fmean(list(map(guide.worth, own)) or [0]) / cost_s[sort] for sort, own in rounds.items()}
     usual = fmean(reach.values()) or 1
-    free = _fruitful(tally.rounds)
+    free = _rounds_with_new_anomaly(tally.rounds)
 
     def used(sort: Sort) -> float:
         return (tally.sorts_drawn[sort.name] - free[sort.name]) * cost_s[sort] / (sort.weight * (usual + reach[sort]))
@@ -41,19 +41,20 @@ def _furthest_behind(sorts: Sequence[Sort], tally: RoundsTally, guide: Guide) ->
 
 
 def _cost_s(sort: Sort, ended: Round) -> float:
-    """Return the time of a round. One that fails at once must not make its sort look cheap."""
+    """Return the time that a round counts for. A round that fails at once must not make its sort look cheap."""
     return max(ended.testing_s + recurring_overhead_s(sort, ended), 0 if ended.has_verdict else SHORTEST_S, 1)
 
 
-def _fruitful(rounds: Sequence[Round]) -> Counter[str]:
+def _rounds_with_new_anomaly(rounds: Sequence[Round]) -> Counter[str]:
     """Count each sort's rounds with a new anomaly.
 
     These rounds do not count against the sort's share of the time, because a stall or a crash leaves much untried.
     """
     seen: set[Key] = set()
     counts: Counter[str] = Counter()
-    for each in rounds:
-        groups = anomaly_groups([each])
-        counts[each.recipe.sort] += not groups <= seen
+    for round_ in rounds:
+        groups = anomaly_groups([round_])
+        if not groups <= seen:
+            counts[round_.recipe.sort] += 1
         seen |= groups
     return counts

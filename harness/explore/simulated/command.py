@@ -100,7 +100,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
 
 
 def _checked_search(tally: SimulatedTally, out: Mapping[str, str]) -> RunSearch:
-    """Return what draws the runs of a tally. A mistake in the options raises a UsageError now, not in every run."""
+    """Return the ``RunSearch`` of a tally. A mistake in the options raises a UsageError now, not in every run."""
     given = tally.given
     base = spec_of(tally.workload or "", {"nemesis": (ALL,), **given, "seed": tally.seed, **out}, {})
     plan_run(base)

@@ -1,7 +1,7 @@
-"""Draws simulated runs at random, and changes those that reached new states.
+"""Draws simulated runs at random, and mutates the runs that reached new states.
 
-Each run leaves some faults out, so that no kind hides the effect of another one ("swarm testing"). The search goes on
-in generations of a fixed size. What a run is depends on the seed, on its number, and on the generations before, but not
+Each run leaves some faults out, so that no kind hides the effect of another kind ("swarm testing"). The search goes on
+in generations of a fixed size. A run depends on the seed, on its number, and on the generations before, but not
 on how many runs are carried out at a time.
 """
 
@@ -19,10 +19,12 @@ from quorumquake.harness.run.fault_selection import needed_limit_s
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 GENERATION: Final = 50  # runs that are drawn before their results steer the search; they can run in parallel
-_FRESH_ONE_IN: Final = 2  # runs are drawn anew, so that the search does not stay near its first runs
+_FRESH_ONE_IN: Final = 2  # one run in two is no mutation, so that the search does not stay near its first runs
 _MUTATED_SETTINGS: Final = 2  # of a parent run; few, so that its child is likely to reach the same states
-_NEW_SEED_ONE_IN: Final = 2  # children get a new seed; the others keep their parent's random streams
-_NEMESIS_ONE_IN: Final = 2  # nemeses are kept in a run, which makes all subsets equally likely
+_NEW_SEED_ONE_IN: Final = 2  # one child in two gets a new seed; the others keep their parent's random streams
+_NEMESIS_ONE_IN: Final = (
+    2  # a run keeps each nemesis with a chance of one in two, which makes all subsets equally likely
+)
 
 # What is drawn for each run, by the field of ``RunSpec``.
 _SETTINGS: Final[Mapping[str, Sequence[Any]]] = {
@@ -56,7 +58,7 @@ class RunSearch:
         base: the run to vary. Its seed is that of the search.
         fixed: the fields of ``base`` that must stay as they are; workload options have the prefix ``option.``.
         states: the states that earlier runs have reached, each with the magnitude of its count. ``merge`` adds to it.
-        parents: the numbers of the runs that reached a new one. ``merge`` adds to it.
+        parents: the numbers of the runs that reached a new state. ``merge`` adds to it.
     """
 
     def __init__(self, base: RunSpec, fixed: frozenset[str], states: set[tuple[str, int]], parents: list[int]) -> None:
@@ -87,7 +89,7 @@ class RunSearch:
         """Return the run with this number, from 0: a new one, or a mutation of a run of an earlier generation."""
         stream = self._streams("run", number)
         drawn = self.draw(stream)
-        parents = [each for each in self._parents if each // GENERATION < number // GENERATION]
+        parents = [earlier for earlier in self._parents if earlier // GENERATION < number // GENERATION]
         if not parents or stream.chance(1, _FRESH_ONE_IN):
             return drawn
         parent = self.spec(stream.choice(parents[-GENERATION:]))

@@ -29,7 +29,7 @@ _SHRUNK: Final = 3  # findings at most, because shrinking one may take minutes
 
 
 class SimulatedRuns(Source[RunOutcome]):
-    """Draws the runs that follow those of a tally, and adds their outcomes to it.
+    """Draws the next runs of a search, and adds their outcomes to its tally.
 
     Args:
         search: draws the runs. It shares its states and parents with the tally.
@@ -93,7 +93,7 @@ class SimulatedRuns(Source[RunOutcome]):
         if operations < smallest.operations:
             smallest.number, smallest.operations = number, operations
         findings = self._tally.summary.findings
-        if earlier := next((each for each in findings if each.name == name), None):
+        if earlier := next((finding for finding in findings if finding.name == name), None):
             earlier.runs += 1
             return
         spec = self._search.spec(number)
@@ -101,7 +101,7 @@ class SimulatedRuns(Source[RunOutcome]):
         self._keep(findings[-1], self._report(RunTrial(spec)).folder)
 
     def _keep(self, finding: SearchFinding, run_folder: str) -> None:
-        """Make a run folder that of a finding."""
+        """Record ``run_folder`` in the tally as the folder of the finding."""
         if run_folder:
             base = self._folder or Path(self._tally.summary.folder)
             self._tally.smallest[finding.name].folder = os.path.relpath(run_folder, base)
@@ -110,8 +110,8 @@ class SimulatedRuns(Source[RunOutcome]):
     def shrink(self, workers: Sequence[Worker]) -> bool:
         """Shrink the runs of the first few anomalies, and update their findings. Return whether a signal came."""
         smallest = self._tally.smallest
-        first = [each for each in self._tally.summary.findings if each.code == ExitCode.ANOMALY][:_SHRUNK]
-        findings = [each for each in first if each.name in smallest and not smallest[each.name].is_shrunk]
+        first = [finding for finding in self._tally.summary.findings if finding.code == ExitCode.ANOMALY][:_SHRUNK]
+        findings = [finding for finding in first if finding.name in smallest and not smallest[finding.name].is_shrunk]
         if not findings:
             return False
 
@@ -119,7 +119,7 @@ class SimulatedRuns(Source[RunOutcome]):
             finding = findings[position]
             outcome = self._report(RunTrial(spec))
             if outcome.code == ExitCode.ANOMALY:
-                results = read_results(RunFolder(Path(outcome.folder)))  # they may have other anomalies, too
+                results = read_results(RunFolder(Path(outcome.folder)))  # the run may have other anomalies, too
                 finding.summary = first_finding(results, finding.name)
                 smallest[finding.name].is_shrunk = True
                 self._keep(finding, outcome.folder)

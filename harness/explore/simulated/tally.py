@@ -1,4 +1,4 @@
-"""The tally of a simulated search. It names runs by their numbers, because the seed gives each of them again."""
+"""The tally of a simulated search. It names runs by their numbers, because the seed reproduces each run."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class SmallestRun(msgspec.Struct):
 
     Attributes:
         number: its number in the search, from 0.
-        folder: the path of the finding's run folder, from that of the search; empty if there is none.
+        folder: the path of the finding's run folder, relative to the folder of the search; empty if there is none.
         is_shrunk: whether that folder has a shrunk run.
     """
 
@@ -33,12 +33,12 @@ class SmallestRun(msgspec.Struct):
 
 
 class SimulatedTally(Tally, kw_only=True):
-    """Everything that ``--resume`` needs to go on as an unbroken search would.
+    """Everything that ``--resume`` needs to continue as if the search had never stopped.
 
     Attributes:
         states: the rare states that runs have reached, each with the magnitude of its count.
-        parents: the numbers of the runs that reached a new one.
-        smallest: by the name of the finding.
+        parents: the numbers of the runs that reached a new state.
+        smallest: the smallest run of each finding, by the name of the finding.
     """
 
     summary: SearchSummary
@@ -49,7 +49,7 @@ class SimulatedTally(Tally, kw_only=True):
     schema_version: Literal[7] = 7
 
     def locate(self, folder: Path) -> None:
-        """Let the summary name its files as they are reached from here, given the search's ``folder``."""
+        """Set the paths and commands in the summary for the search's present ``folder``."""
         self.summary.folder = str(folder)
         for finding in self.summary.findings:
             if (kept := self.smallest.get(finding.name)) and kept.folder:
@@ -59,7 +59,7 @@ class SimulatedTally(Tally, kw_only=True):
                     finding.command = command_text("run", "--scenario", str(path / SCENARIO))
 
     def note_missed(self) -> None:
-        """Let the summary of a search that has ended name the user's nemeses that no valid run had."""
+        """At the end of a search, note in the summary which of the user's nemeses no valid run had."""
         if self.summary.faults is not None:
             verified = names_of(self.summary.faults)
             named = NemesisOption.of(self.given.get("nemesis", ())).named
@@ -71,6 +71,6 @@ class SimulatedTally(Tally, kw_only=True):
         summary = self.summary
         if summary.findings:
             return worst_code(finding.code for finding in summary.findings)
-        unknown = summary.runs - summary.verdicts.get("valid", 0)  # a suspicious one would have a finding
+        unknown = summary.runs - summary.verdicts.get("valid", 0)  # a suspicious run would have a finding
         is_valid = summary.runs and not summary.missed and may_forgive(unknown, suspicious=0, trials=summary.runs)
         return ExitCode.VALID if is_valid else ExitCode.UNKNOWN

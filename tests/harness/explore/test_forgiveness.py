@@ -127,8 +127,8 @@ def test_fuzz_is_unknown_without_each_named_nemesis():
 @pytest.mark.parametrize(("unknown", "nemeses", "code"), [(2, ("kill",), 0), (3, ("kill",), 3), (0, ("pause",), 3)])
 def test_a_simulated_search_has_the_same_rules(unknown, nemeses, code):
     tally = SimulatedTally(1, "bank", {"nemesis": nemeses}, summary=SearchSummary("bank", 1))
-    for each in [ExitCode.UNKNOWN] * unknown + [ExitCode.VALID] * (10 - unknown):
-        tally.summary.add(RunOutcome(each, "", "", "", faults={"kill": 1}))
+    for run_code in [ExitCode.UNKNOWN] * unknown + [ExitCode.VALID] * (10 - unknown):
+        tally.summary.add(RunOutcome(run_code, "", "", "", faults={"kill": 1}))
     tally.note_missed()
     assert tally.code == code
 
@@ -136,5 +136,5 @@ def test_a_simulated_search_has_the_same_rules(unknown, nemeses, code):
 def test_a_crashed_checker_is_a_finding_of_a_simulated_search(monkeypatch):
     monkeypatch.setattr(trial, "judge", lambda *_: Results(verdicts=[raising(KeyError("oops"))]))
     outcome = trial.SimulatedTrial(make_spec("bank", seed=1, nemesis="none", time_limit=1))()
-    assert (outcome.code, [each.name for each in outcome.findings]) == (3, [UNKNOWN])
+    assert (outcome.code, [finding.name for finding in outcome.findings]) == (3, [UNKNOWN])
     assert "oops" in outcome.summary

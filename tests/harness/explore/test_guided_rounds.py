@@ -33,7 +33,7 @@ def search(folder, rounds, fertile="", *, seed=1, machines=1, corpus=None, tally
     """Search stores on which only rounds with the nemesis ``fertile`` reach states of their own."""
 
     def answer(order):
-        own = [f"{seed} {order.number} {each}" for each in range(5) if fertile in order.recipe.nemeses]
+        own = [f"{seed} {order.number} {number}" for number in range(5) if fertile in order.recipe.nemeses]
         length_s = 200 if order.recipe.workload == "fuzz" else order.length_s
         return RoundResult(Round(order.number, order.recipe, ExitCode.VALID, [], length_s, states=["start", *own]))
 
@@ -49,7 +49,7 @@ def released_sorts(monkeypatch):
 
 
 def rounds_with(nemesis, tally):
-    return sum(nemesis in each.recipe.nemeses for each in tally.rounds)
+    return sum(nemesis in round_.recipe.nemeses for round_ in tally.rounds)
 
 
 @pytest.mark.usefixtures("released_sorts")
@@ -58,7 +58,7 @@ def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
 
 
 def test_a_search_soon_tries_every_workload(tmp_path):
-    assert {each.recipe.workload for each in search(tmp_path, 20).rounds} == {
+    assert {round_.recipe.workload for round_ in search(tmp_path, 20).rounds} == {
         "bank",
         "table",
         "weak-reads",
@@ -74,16 +74,16 @@ def test_a_search_soon_tries_every_workload(tmp_path):
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.usefixtures("released_sorts")
 def test_a_search_soon_tries_raw_with_both_api_versions(tmp_path, seed):
-    raw = [each.recipe for each in search(tmp_path, 18, seed=seed).rounds if each.recipe.workload == "raw"]
-    assert {each.options["api-version"] for each in raw[:2]} == {1, 2}
+    raw = [round_.recipe for round_ in search(tmp_path, 18, seed=seed).rounds if round_.recipe.workload == "raw"]
+    assert {recipe.options["api-version"] for recipe in raw[:2]} == {1, 2}
 
 
 def test_a_search_that_cannot_draw_the_missing_api_version_goes_on(tmp_path):
     tally = RoundsTally(1, None, {"kv-config": "own.toml"}, nemeses=("kill",))
     tally.rounds.append(Round(1, Recipe("raw", 1, options={"api-version": 1}, sort="guided"), ExitCode.VALID))
-    later = [each.recipe for each in search(tmp_path, 24, tally=tally).rounds[1:]]
-    assert 1 <= sum(each.workload == "raw" for each in later) <= 4
-    assert not any("api-version" in each.options for each in later)
+    later = [round_.recipe for round_ in search(tmp_path, 24, tally=tally).rounds[1:]]
+    assert 1 <= sum(recipe.workload == "raw" for recipe in later) <= 4
+    assert not any("api-version" in recipe.options for recipe in later)
 
 
 @pytest.mark.parametrize(
@@ -103,8 +103,8 @@ def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workl
     drawn = [draw_next(tally, corpus=Corpus(tmp_path).rounds) for _ in range(10)]
     loads = {(r.options["replicas"], r.options["change-feed"], r.workload_options["accounts"]) for r in drawn}
     assert (loads == {(3, False, 20)}) == is_light
-    assert any(len(each.nemeses) == 3 for each in drawn) != is_light
-    assert {name for each in drawn for name in each.nemeses} == set(tally.nemeses)
+    assert any(len(recipe.nemeses) == 3 for recipe in drawn) != is_light
+    assert {name for recipe in drawn for name in recipe.nemeses} == set(tally.nemeses)
 
 
 def test_a_search_soon_tries_nearly_every_nemesis(tmp_path):
@@ -118,8 +118,8 @@ def test_a_search_soon_tries_nearly_every_nemesis(tmp_path):
 def test_the_bank_has_a_quarter_of_the_time_also_on_many_machines(tmp_path, machines):
     rounds = search(tmp_path, 24, machines=machines).rounds
     for end in range(8, 25):
-        bank_s = sum(each.testing_s for each in rounds[:end] if each.recipe.workload == "bank")
-        assert (0.25 if machines == 1 else 0.2) <= bank_s / sum(each.testing_s for each in rounds[:end]) < 0.6
+        bank_s = sum(round_.testing_s for round_ in rounds[:end] if round_.recipe.workload == "bank")
+        assert (0.25 if machines == 1 else 0.2) <= bank_s / sum(round_.testing_s for round_ in rounds[:end]) < 0.6
 
 
 @pytest.mark.parametrize("nemeses", [usual_nemeses(), ("kill",)])
@@ -129,7 +129,7 @@ def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_th
     for number in range(16):
         recipe = draw_next(tally)
         tally.rounds.append(Round(number, recipe, ExitCode.UNKNOWN, testing_s=90 * (recipe.workload != "bank")))
-    assert 4 <= sum(each.recipe.workload == "bank" for each in tally.rounds) <= 10
+    assert 4 <= sum(round_.recipe.workload == "bank" for round_ in tally.rounds) <= 10
     assert rounds_with("outage", tally) >= 2
 
 
@@ -137,25 +137,27 @@ def test_raw_gets_only_faults_that_need_no_transaction(tmp_path, monkeypatch):
     monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     tally = search(tmp_path, 15, tally=RoundsTally(1, "raw", {}, nemeses=usual_nemeses()))
     with without_engine(lambda _: None):
-        for each in tally.rounds:
-            spec = plan_round(RoundOrder(1, each.recipe, 90, {"client": "client-go"}), str(tmp_path)).spec
+        for round_ in tally.rounds:
+            spec = plan_round(RoundOrder(1, round_.recipe, 90, {"client": "client-go"}), str(tmp_path)).spec
             assert "requests" not in spec.nemesis
 
 
 @pytest.mark.parametrize(("given", "nemeses"), [({"commit": "async"}, ("kill",)), ({}, ("requests",))])
 def test_raw_is_not_drawn_for_a_user_who_asks_for_transactions(tmp_path, given, nemeses):
     tally = search(tmp_path, 12, tally=RoundsTally(1, None, given, nemeses=nemeses))
-    assert "raw" not in {each.recipe.workload for each in tally.rounds}
+    assert "raw" not in {round_.recipe.workload for round_ in tally.rounds}
 
 
 def limits_in(tally):
-    return {name for each in tally.rounds for name in each.recipe.options.get("small-limits", "").split(",") if name}
+    return {
+        name for round_ in tally.rounds for name in round_.recipe.options.get("small-limits", "").split(",") if name
+    }
 
 
 def test_a_search_tries_every_limit_and_programs_with_and_without_faults(tmp_path):
     tally = search(tmp_path, 60)
     assert limits_in(tally) == set(LIMIT_NAMES)
-    assert {bool(each.recipe.nemeses) for each in tally.rounds if each.recipe.workload == "fuzz"} == {False, True}
+    assert {bool(round_.recipe.nemeses) for round_ in tally.rounds if round_.recipe.workload == "fuzz"} == {False, True}
 
 
 @pytest.mark.parametrize("given", [{"kv-config": "own.toml"}, {"small-limits": None}])
@@ -181,7 +183,7 @@ def test_a_search_finds_out_that_its_build_has_failpoints(tmp_path, has, given, 
 
 def test_a_tally_stops_storing_a_common_state(tmp_path):
     tally = search(tmp_path, 12)
-    assert Counter(state for each in tally.rounds for state in each.states) == {"start": 4}
+    assert Counter(state for round_ in tally.rounds for state in round_.states) == {"start": 4}
 
 
 def test_a_corpus_teaches_the_next_search(tmp_path):
@@ -199,7 +201,7 @@ def test_a_corpus_cannot_name_code_or_options(tmp_path):
         Recipe(name, 1, ("stale-lease",), {"driver": "./run", "locks": "x"}, sort="guided")
         for name in ("bank", "a.py:B") * 3
     ]
-    rounds = [Round(at, each, ExitCode.VALID, states=[str(at)]) for at, each in enumerate(foreign)]
+    rounds = [Round(at, recipe, ExitCode.VALID, states=[str(at)]) for at, recipe in enumerate(foreign)]
     Corpus(tmp_path).save(tmp_path / "foreign", rounds)
     drawn = str(search(tmp_path, 20, corpus=Corpus(tmp_path)).rounds)
     assert not [word for word in ("a.py", "driver", "stale-lease", "'x'") if word in drawn]
@@ -219,8 +221,8 @@ def test_a_damaged_file_of_a_corpus_is_named_and_kept(tmp_path, capsys, content)
 @pytest.mark.parametrize(("last", "words"), [("a", "added nothing to the 2 states"), ("c", "added 1 of 3 states")])
 def test_the_page_has_the_findings_and_then_the_new_states(tmp_path, last, words):
     rounds = [
-        Round(at, Recipe("bank", 1, sort="guided"), ExitCode.VALID, [], 90, states=[each])
-        for at, each in enumerate("abababa" + last, 1)
+        Round(at, Recipe("bank", 1, sort="guided"), ExitCode.VALID, [], 90, states=[state])
+        for at, state in enumerate("abababa" + last, 1)
     ]
     rounds[2].code, rounds[2].findings = ExitCode.ANOMALY, [Finding("stale-read", "", "a read is old")]
     tally = RoundsTally(1, None, {}, rounds=rounds)

@@ -34,15 +34,15 @@ from quorumquake.reports.terminal.console import as_json
 def test_each_bug_that_a_search_can_draw_has_a_proof_or_is_left_out(finding):
     assert bool(finding.drawn_in) != bool(finding.not_drawn), "say where a search can draw it, or why it cannot"
     proved = {"runs": acceptable_findings(), "programs": PROVABLE}
-    left_out = {trials for each in TRIGGERS if each.finding == finding.id for trials in each.trials}
+    left_out = {trials for trigger in TRIGGERS if trigger.finding == finding.id for trials in trigger.trials}
     assert [trials for trials in finding.drawn_in if finding.id not in proved[trials] and trials not in left_out] == []
 
 
 def test_triggers_name_what_exists():
-    for each in TRIGGERS:
-        assert set(each.trials) <= set(shipped_findings()[each.finding].drawn_in)
-        assert set(each.steps) <= KINDS
-        assert each.theme in ("", "backups", *OUTAGES, *DISASTERS)
+    for trigger in TRIGGERS:
+        assert set(trigger.trials) <= set(shipped_findings()[trigger.finding].drawn_in)
+        assert set(trigger.steps) <= KINDS
+        assert trigger.theme in ("", "backups", *OUTAGES, *DISASTERS)
 
 
 def search(version, workload=None, rounds=60, **given):
@@ -56,13 +56,13 @@ def search(version, workload=None, rounds=60, **given):
 
 
 def drawn(tally, *options, workload=None):
-    recipes = [each.recipe for each in tally.rounds if workload in (None, each.recipe.workload)]
-    return {tuple((each.options | tally.given).get(name) for name in options) for each in recipes}
+    recipes = [round_.recipe for round_ in tally.rounds if workload in (None, round_.recipe.workload)]
+    return {tuple((recipe.options | tally.given).get(name) for name in options) for recipe in recipes}
 
 
 def test_the_default_release_keeps_all_that_has_a_proof():
     tally, said = search("v8.5.4")
-    assert {each.finding for each in tally.left_out} == {"read-index-panic", "hidden-lock", "pd-leader-hangs"}
+    assert {omission.finding for omission in tally.left_out} == {"read-index-panic", "hidden-lock", "pd-leader-hangs"}
     assert (True,) in drawn(tally, "change-feed", workload=FUZZ)
     assert "pd#10746" in said
     assert {locks for feed, locks in drawn(tally, "change-feed", "locks") if feed} & {"pessimistic", "fair", "mixed"}
@@ -70,16 +70,16 @@ def test_the_default_release_keeps_all_that_has_a_proof():
     assert drawn(tally, workload="weak-reads")
     assert (2,) in drawn(tally, "api-version")
     assert set(OUTAGES) - set(tally.themes["outage"]) == {"PD's disk hangs"}
-    for each in tally.rounds:
-        assert each.recipe.without == (("read-committed-follower",) if each.recipe.workload == FUZZ else ())
+    for round_ in tally.rounds:
+        assert round_.recipe.without == (("read-committed-follower",) if round_.recipe.workload == FUZZ else ())
 
 
 def test_without_the_option_the_draw_is_unchanged():
     tally, said = search("v7.5.0", only_new=False, rounds=20)
     plain = RoundsTally(3, None, tally.given, nemeses=usual_nemeses(), themes={"outage": tuple(OUTAGES)})
-    for each in tally.rounds:
-        assert draw_next(plain) == each.recipe
-        plain.rounds.append(each)
+    for round_ in tally.rounds:
+        assert draw_next(plain) == round_.recipe
+        plain.rounds.append(round_)
     assert (said, tally.left_out) == ("", [])
 
 
@@ -137,7 +137,7 @@ def test_a_limit_is_left_out_only_of_programs():
 @pytest.mark.parametrize(("given", "is_untested"), [({}, True), ({"change_feed": True}, False)])
 def test_a_trigger_that_the_user_asks_for_stays_and_is_not_called_untested(given, is_untested):
     tally, said = search("v8.5.3", "bank", 15, **given)
-    assert ("feed-stale-lock-panic" in {each.finding for each in tally.left_out}) == is_untested
+    assert ("feed-stale-lock-panic" in {omission.finding for omission in tally.left_out}) == is_untested
     assert ("can fail the search" in said, drawn(tally, "change-feed")) == (not is_untested, {(not is_untested,)})
 
 
@@ -154,7 +154,7 @@ def test_terminal_report_and_json_name_what_is_untested(tmp_path):
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
     for text in (rounds_text(summary, details=True), rounds_overview(summary).render("")):
         assert "tikv#18117, fixed in v7.5.6 and v8.5.2" in " ".join(text.partition("untested")[2].split())
-    entries = {each["finding"]: each for each in json.loads(as_json(summary))["left_out"]}
+    entries = {omission["finding"]: omission for omission in json.loads(as_json(summary))["left_out"]}
     assert entries["skipped-one-phase-lock"]["fixed_in"] == ["v7.5.6", "v8.5.2"]
 
 

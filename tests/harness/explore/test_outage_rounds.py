@@ -34,20 +34,22 @@ def turns(**given):
 def test_outages_come_between_the_other_rounds():
     tally = RoundsTally(1, "bank", {}, nemeses=(*usual_nemeses(), "outage"), themes={"outage": tuple(OUTAGES)})
     drawn = [draw_next(tally) for _ in range(12)]
-    assert [number for number, each in enumerate(drawn, 1) if each.theme in OUTAGES] == [2, 4, 7, 10]
+    assert [number for number, recipe in enumerate(drawn, 1) if recipe.theme in OUTAGES] == [2, 4, 7, 10]
     usual = [draw_of("guided", tally, number) for number in range(8)]
-    assert [each for each in drawn if each.theme not in OUTAGES] == usual
+    assert [recipe for recipe in drawn if recipe.theme not in OUTAGES] == usual
 
 
 def test_a_search_for_outages_has_each_in_turn_and_in_a_short_round():
     tally = RoundsTally(1, None, GIVEN, nemeses=("kill", "churn", "outage"), themes={"outage": turns()})
     drawn = [draw_next(tally) for _ in tally.themes["outage"]]
-    assert {each.theme for each in drawn} == set(tally.themes["outage"])
+    assert {recipe.theme for recipe in drawn} == set(tally.themes["outage"])
     for recipe in drawn:
         length_s = sort_of(recipe).length_s(RoundOrder(1, recipe, 600, GIVEN))
         plan = plan_round(RoundOrder(1, recipe, length_s, GIVEN), "runs")
         assert plan.spec.time_limit_s <= 130
-        assert [each.kind for each in plan.schedule.faults if each.kind in OUTAGE_KINDS] == [OUTAGES[recipe.theme].kind]
+        assert [fault.kind for fault in plan.schedule.faults if fault.kind in OUTAGE_KINDS] == [
+            OUTAGES[recipe.theme].kind
+        ]
 
 
 def test_a_small_cluster_has_fewer_turns():

@@ -111,8 +111,8 @@ def digest(value):
 
 
 def drawn_digest(name, seeds, folder):
-    orders = [each for seed in seeds for each in orders_of(SEARCHES[name], seed, folder / str(seed))]
-    return digest([(each.number, each.length_s, released_fields(each.recipe)) for each in orders])
+    orders = [order for seed in seeds for order in orders_of(SEARCHES[name], seed, folder / str(seed))]
+    return digest([(order.number, order.length_s, released_fields(order.recipe)) for order in orders])
 
 
 @pytest.fixture(autouse=True)

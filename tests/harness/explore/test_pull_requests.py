@@ -66,11 +66,13 @@ def test_a_path_names_its_component(path, name):
     assert getattr(component_of(path), "name", None) == name
 
 
-@pytest.mark.parametrize("component", COMPONENTS, ids=lambda each: each.name)
+@pytest.mark.parametrize("component", COMPONENTS, ids=lambda component: component.name)
 def test_the_table_names_only_what_exists(component):
     assert all(component_of(f"{path}x/src/a.rs") == component for path in component.paths)
     assert [
-        each for each in component.failpoints if not any(fnmatchcase(it, each) for it in FailpointDelay.allowed)
+        pattern
+        for pattern in component.failpoints
+        if not any(fnmatchcase(point, pattern) for point in FailpointDelay.allowed)
     ] == []
     for aim in component.aims:
         assert sort_of(Recipe("", 0, sort=aim.sort)).name == aim.sort
@@ -80,34 +82,34 @@ def test_the_table_names_only_what_exists(component):
 
 def test_a_quarter_of_the_rounds_stays_general_and_the_components_share_the_rest(tmp_path):
     orders = orders_of(tmp_path, 16, FEED, "src/storage/txn/scheduler.rs", "README.md")
-    aimed = [each.recipe.component for each in orders]
-    assert [aimed.count(each) for each in ("", "the change feed", "transactions")] == [4, 6, 6]
+    aimed = [order.recipe.component for order in orders]
+    assert [aimed.count(component) for component in ("", "the change feed", "transactions")] == [4, 6, 6]
 
 
 def test_the_rounds_for_the_feed_have_it_and_its_failpoints(tmp_path):
-    orders = [each for each in orders_of(tmp_path, 16, FEED, nemeses=[FAILPOINTS]) if each.recipe.component]
-    runs = [each for each in orders if each.recipe.sort == "guided"]
-    assert {each.recipe.sort for each in orders} == {"single-requests", "guided", "programs"}
-    assert all(each.recipe.options["change-feed"] for each in orders if each.recipe.sort != "single-requests")
-    points = {name for each in runs for name in each.recipe.failpoints}
+    orders = [order for order in orders_of(tmp_path, 16, FEED, nemeses=[FAILPOINTS]) if order.recipe.component]
+    runs = [order for order in orders if order.recipe.sort == "guided"]
+    assert {order.recipe.sort for order in orders} == {"single-requests", "guided", "programs"}
+    assert all(order.recipe.options["change-feed"] for order in orders if order.recipe.sort != "single-requests")
+    points = {name for order in runs for name in order.recipe.failpoints}
     assert "cdc_incremental_scan_start" in points
     assert "after_propose" not in points
 
 
 def test_a_diff_without_a_component_changes_no_round(tmp_path):
-    general = [each.recipe for each in orders_of(tmp_path, 6)]
-    assert [each.recipe for each in orders_of(tmp_path, 6, "components/encryption/src/lib.rs")] == general
+    general = [order.recipe for order in orders_of(tmp_path, 6)]
+    assert [order.recipe for order in orders_of(tmp_path, 6, "components/encryption/src/lib.rs")] == general
 
 
 def test_only_single_requests_get_the_base_and_they_come_first(tmp_path):
     orders = orders_of(tmp_path, 5, "src/coprocessor/dag/mod.rs", given={"against": "v8.5.4", "changes": "fail"})
     options = sort_of(orders[0].recipe).options(orders[0])
     assert (options["requests"], options["against"], options["changes"]) == (True, "v8.5.4", "fail")
-    assert [each.given for each in orders] == [{}] * 5
+    assert [order.given for order in orders] == [{}] * 5
 
 
 def test_a_search_with_a_base_compares_it_in_every_fourth_round(tmp_path):
-    sorts = [each.recipe.sort for each in orders_of(tmp_path, 13, given={"against": "v8.5.4"})]
+    sorts = [order.recipe.sort for order in orders_of(tmp_path, 13, given={"against": "v8.5.4"})]
     assert [at for at, sort in enumerate(sorts) if sort == "single-requests"] == [0, 4, 8, 12]
 
 
@@ -135,8 +137,10 @@ def summary_of(folder, counts, code=CODE, given=None):
     """Return the summary of valid rounds with these counts. An exit code stands for such a round that ran the line."""
     valid = Round(1, Recipe("bank", 1, sort="guided"), ExitCode.VALID, testing_s=90)
     rounds = [
-        replace(valid, code=each, line_counts=RAN) if isinstance(each, ExitCode) else replace(valid, line_counts=each)
-        for each in counts
+        replace(valid, code=count, line_counts=RAN)
+        if isinstance(count, ExitCode)
+        else replace(valid, line_counts=count)
+        for count in counts
     ]
     tally = RoundsTally(1, None, given or {}, rounds=rounds, changed_code=code)
     return summarise_search(folder, tally, code_of_search(tally))
@@ -165,7 +169,7 @@ def test_the_page_the_tests_for_ci_and_the_lcov_file_name_a_function_that_never_
     summary = summary_of(tmp_path, [IDLE])
     overview = rounds_overview(summary)
     assert "Delegate::sink" in overview.render("").partition("The changed lines")[2].partition("</section>")[0]
-    assert ExitCode.UNKNOWN in {each.code for each in overview.outcomes().values()}
+    assert ExitCode.UNKNOWN in {outcome.code for outcome in overview.outcomes().values()}
     assert "Delegate::sink" in overview.outcomes()["explore"].summary
     assert written_lcov(summary) == str(tmp_path / "changed-lines.lcov")
 

@@ -29,7 +29,7 @@ def limits(tag, **reported):
     tally = RoundsTally(1, None, {"version": tag}, nemeses=usual_nemeses())
     drawn = [draw_next(tally, **reported).options.get("small-limits", "") for _ in range(60)]
     assert tally.given == {"version": tag}
-    return {name for each in drawn for name in each.split(",")}
+    return {name for limits in drawn for name in limits.split(",")}
 
 
 @pytest.mark.parametrize("tag", ["v7.5.7", "v8.5.4", "v8.5.6"])

@@ -29,19 +29,19 @@ def recipes(seed=1, rounds=12, workload=None, lengths=(120,), reported="", **giv
     for number in range(rounds):
         recipe = without_triggers(draw_next(tally, version=reported), tally)
         tally.rounds.append(Round(number + 1, recipe, ExitCode.VALID, testing_s=lengths[number % len(lengths)]))
-    return [each.recipe for each in tally.rounds]
+    return [round_.recipe for round_ in tally.rounds]
 
 
 def own(**given):
     """Return the first round of single requests of each of 30 seeds."""
-    return [each for seed in range(30) for each in recipes(seed, 2, **given) if each.sort == SORT]
+    return [recipe for seed in range(30) for recipe in recipes(seed, 2, **given) if recipe.sort == SORT]
 
 
 @pytest.mark.parametrize("lengths", [(120,), (90, 600), (600, 90)])
 def test_the_bank_begins_and_single_requests_follow_and_return(lengths):
     drawn = recipes(rounds=24, lengths=lengths)
-    assert [each.workload for each in drawn[:2]] == ["bank", SINGLE_REQUESTS]
-    assert [each.nemeses for each in drawn if each.sort == SORT][:2] == [(), ()]
+    assert [recipe.workload for recipe in drawn[:2]] == ["bank", SINGLE_REQUESTS]
+    assert [recipe.nemeses for recipe in drawn if recipe.sort == SORT][:2] == [(), ()]
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_the_bank_begins_and_single_requests_follow_and_return(lengths):
     ],
 )
 def test_a_search_for_something_else_has_no_such_round(given):
-    assert SORT not in {each.sort for each in recipes(rounds=4, **given)}
+    assert SORT not in {recipe.sort for recipe in recipes(rounds=4, **given)}
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_a_search_for_something_else_has_no_such_round(given):
 def test_a_round_draws_only_what_the_user_has_left_open(tmp_path, monkeypatch, given, drawn):
     monkeypatch.chdir(tmp_path)
     Path("tikv.toml").touch()
-    assert {tuple(each.options) for each in own(**given)} == drawn
+    assert {tuple(recipe.options) for recipe in own(**given)} == drawn
 
 
 @pytest.mark.usefixtures("assumed_engine")
@@ -103,7 +103,7 @@ def test_a_round_has_the_smallest_cluster_that_the_options_allow(tmp_path, monke
 def test_only_new_leaves_out_the_requests_that_provoke_a_known_bug(version, without):
     assert set(recipes(rounds=2, version=version, only_new=True)[1].without) == without
     assert recipes(rounds=2, version=version)[1].without == ()
-    assert {kind for each in TRIGGERS for kind in each.requests} <= KINDS - BASIC
+    assert {kind for trigger in TRIGGERS for kind in trigger.requests} <= KINDS - BASIC
 
 
 @pytest.mark.usefixtures("assumed_engine")

@@ -43,7 +43,7 @@ def test_metrics_give_what_has_counted():
 
 def test_answers_give_their_kinds_without_details():
     answers = [None, StoreAnswer(), StoreAnswer(1, "NotLeader", "region 4"), StoreAnswer(2, "NotLeader", "region 5")]
-    assert answer_states(TracedRequest("Get", 0, answer=each) for each in answers) == {
+    assert answer_states(TracedRequest("Get", 0, answer=answer) for answer in answers) == {
         "answer Get",
         "answer Get NotLeader",
     }

@@ -56,8 +56,8 @@ BANK = Recipe("bank", 1, sort="guided")
 
 def recipes(tally, nemeses=POOL, number=400):
     """The first guided rounds without raw keys."""
-    drawn = (draw_of("guided", tally, each, nemeses) for each in range(3 * number))
-    return list(islice((each for each in drawn if each.workload != "raw"), number))
+    drawn = (draw_of("guided", tally, turn, nemeses) for turn in range(3 * number))
+    return list(islice((recipe for recipe in drawn if recipe.workload != "raw"), number))
 
 
 @pytest.mark.parametrize(
@@ -69,8 +69,8 @@ def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, 
 
 
 def focused(given, nemeses=None, seed=1):
-    drawn = (draw_of("focused", RoundsTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(5))
-    return {each.theme: each for each in drawn if each}
+    drawn = (draw_of("focused", RoundsTally(seed, None, given), turn, nemeses or usual_nemeses()) for turn in range(5))
+    return {recipe.theme: recipe for recipe in drawn if recipe}
 
 
 def test_each_focus_comes_in_turn_and_repeats_only_its_kind(tmp_path, monkeypatch):
@@ -120,7 +120,7 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
     ended = Round(
         3, Recipe("fuzz", 1, sort="programs"), ExitCode.ANOMALY, outcome_of_programs(result).findings, folder="round3"
     )
-    assert [(each.summary, each.repeat) for each in grouped_findings([ended], tmp_path)] == [
+    assert [(finding.summary, finding.repeat) for finding in grouped_findings([ended], tmp_path)] == [
         ("by the store", f"quorumquake fuzz {tmp_path}/round3/finding-2/program.json --version v8.1.0"),
         ("kv1 crashed", ""),
     ]
@@ -128,11 +128,11 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
 
 @pytest.mark.long
 def test_a_round_has_few_faults_and_often_raft_with_churn():
-    drawn = [set(each.nemeses) for each in recipes(RoundsTally(1, None, {}))]
-    assert {len(each - {"raft", "churn"}) for each in drawn} == {1, 2, 3}
+    drawn = [set(recipe.nemeses) for recipe in recipes(RoundsTally(1, None, {}))]
+    assert {len(nemeses - {"raft", "churn"}) for nemeses in drawn} == {1, 2, 3}
     assert set().union(*drawn) == set(POOL)
-    assert 160 < sum({"raft", "churn"} <= each for each in drawn) < 240
-    assert {each.nemeses for each in recipes(RoundsTally(1, None, {}), ["raft"])} == {("raft",)}
+    assert 160 < sum({"raft", "churn"} <= nemeses for nemeses in drawn) < 240
+    assert {recipe.nemeses for recipe in recipes(RoundsTally(1, None, {}), ["raft"])} == {("raft",)}
     assert set(POOL) <= set(usual_nemeses())
     assert {"clock-beyond", "stale-lease", "failpoints"}.isdisjoint(usual_nemeses())
 
@@ -151,29 +151,29 @@ def test_each_recipe_is_a_deep_run_that_keeps_the_given_options(workload):
 
 @pytest.mark.parametrize("workload", ["bank", "levels", "time-travel"])
 def test_a_workload_with_its_own_timestamps_gets_no_reads_at_the_safe_one(workload):
-    drawn = {each.options["read-from"] for each in recipes(RoundsTally(1, workload, {}))}
+    drawn = {recipe.options["read-from"] for recipe in recipes(RoundsTally(1, workload, {}))}
     assert ("safe-ts" in drawn) == (workload == "bank")
 
 
 @pytest.mark.parametrize(("workload", "longest"), [("bank", 400), ("register", 1000)])
 def test_the_bank_gets_no_tick_that_starves_it(workload, longest):
-    assert max(each.options["tick-ms"] for each in recipes(RoundsTally(1, workload, {}), number=40)) == longest
+    assert max(recipe.options["tick-ms"] for recipe in recipes(RoundsTally(1, workload, {}), number=40)) == longest
 
 
 def test_an_old_release_gets_no_mode_that_it_lacks():
     drawn = recipes(RoundsTally(1, None, {"version": "v4.0.16"}))
-    assert {each.options["commit"] for each in drawn} == {"two-phase", "mixed"}
+    assert {recipe.options["commit"] for recipe in drawn} == {"two-phase", "mixed"}
 
 
 @pytest.mark.parametrize("rare", [{"reached": {"merges": 40}}, {"faults": {"raft-kill when split": 1}}])
 @pytest.mark.parametrize(("code", "is_varied"), [(ExitCode.VALID, True), (ExitCode.UNKNOWN, False)])
 def test_a_round_with_a_verdict_and_a_new_state_is_varied(rare, code, is_varied):
     rounds = [
-        Round(each, Recipe("bank", 1, ("pause",), sort="guided"), ExitCode.VALID, reached={"merges": 4 + each % 4})
-        for each in range(9)
+        Round(number, Recipe("bank", 1, ("pause",), sort="guided"), ExitCode.VALID, reached={"merges": 4 + number % 4})
+        for number in range(9)
     ]
     rounds.append(Round(9, Recipe("bank", 2, ("clock",), sort="guided"), code, **rare))
-    seeds = {each.seed for each in recipes(RoundsTally(1, "bank", {}, rounds=rounds), number=20)}
+    seeds = {recipe.seed for recipe in recipes(RoundsTally(1, "bank", {}, rounds=rounds), number=20)}
     assert seeds & {1, 2} == ({2} if is_varied else set())  # a variant may keep the seed
 
 
@@ -193,7 +193,7 @@ def test_the_usual_overhead_becomes_a_fifth_and_no_round_makes_up_for_earlier_on
         rounds[0].is_first_on_machine = True
     usual_s = overheads[-1]
     assert 0.09 < usual_s / (usual_s + next_length_s(rounds)) <= 0.2
-    assert max(each.testing_s for each in rounds) <= max(120, 5 * usual_s)
+    assert max(round_.testing_s for round_ in rounds) <= max(120, 5 * usual_s)
 
 
 def crash(region, line):
@@ -205,9 +205,9 @@ def crash(region, line):
 def test_crashes_are_grouped_by_their_place_and_other_anomalies_by_the_leading_one(tmp_path):
     stale, lost = Anomaly("stale-read", [], "old"), Anomaly("lost-update", [], "gone")
     found = [[crash(1, 10), crash(2, 10)], [crash(3, 10), stale, lost], [crash(1, 20)], [stale]]
-    results = [Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, each)]) for each in found]
-    rounds = [Round(number, BANK, ExitCode.ANOMALY, findings_of(each)) for number, each in enumerate(results, 1)]
-    grouped = [(each.name, each.rounds) for each in grouped_findings(rounds, tmp_path)]
+    results = [Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, anomalies)]) for anomalies in found]
+    rounds = [Round(number, BANK, ExitCode.ANOMALY, findings_of(result)) for number, result in enumerate(results, 1)]
+    grouped = [(finding.name, finding.rounds) for finding in grouped_findings(rounds, tmp_path)]
     assert grouped == [("server-crash", [1, 2]), ("stale-read", [2, 4]), ("server-crash", [3])]
 
 
@@ -228,7 +228,7 @@ def test_a_round_without_a_verified_fault_is_unknown(tmp_path):
     ("codes", "code"), [([], 3), ([0, 0, 0, 3], 3), ([0, 0, 0, 0, 3], 0), ([0] * 9 + [4], 4), ([5, 3, 1], 1)]
 )
 def test_only_a_few_unknown_rounds_may_pass(codes, code):
-    assert code_of_rounds([Round(1, BANK, ExitCode(each), only_fell_short=True) for each in codes]) == code
+    assert code_of_rounds([Round(1, BANK, ExitCode(code), only_fell_short=True) for code in codes]) == code
 
 
 def with_bug(order):
@@ -269,7 +269,7 @@ def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
     summary = summarise_search(tmp_path, tally, ExitCode.ANOMALY)
     (finding,) = summary.findings
     assert (summary.rounds, summary.untested) == (280, ["stop"])
-    assert [each.trait for each in finding.shared] == ["--commit one-phase", "--nemesis kill"]
+    assert [shared.trait for shared in finding.shared] == ["--commit one-phase", "--nemesis kill"]
     assert len(finding.rounds) > len(finding.folders) == 10
     assert {str(path) for path in tmp_path.iterdir() if path.is_dir()} == set(finding.folders)
     assert finding.scenario in rounds_text(summary)
@@ -294,7 +294,7 @@ def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):
 
 def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path):
     tally = searched(tmp_path, [Scripted(with_bug)], {"until-found": True})
-    assert [each.code for each in tally.rounds].index(ExitCode.ANOMALY) == len(tally.rounds) - 1
+    assert [round_.code for round_ in tally.rounds].index(ExitCode.ANOMALY) == len(tally.rounds) - 1
     assert len(searched(tmp_path, [Scripted(with_bug)], {"time-limit": 1e-12, "runs": 5}).rounds) == 1
 
 
@@ -302,7 +302,7 @@ def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path):
 def test_a_search_goes_on_without_a_broken_machine_unless_it_is_the_last(tmp_path, answer, attempts, reason):
     broken = Scripted(answer)
     tally = searched(tmp_path, [broken, Scripted(with_bug)], {"runs": 8})
-    assert (broken.tasks, [each.has_verdict for each in tally.rounds]) == (attempts, [True] * 8)
+    assert (broken.tasks, [round_.has_verdict for round_ in tally.rounds]) == (attempts, [True] * 8)
     with pytest.raises(EnvironmentFailure, match=reason):
         searched(tmp_path, [broken], {"runs": 8})
 

@@ -42,7 +42,7 @@ def no_engine(monkeypatch):
 
 
 def valid_round(number, *found):
-    history = History.from_ops(Op(at, 0, 0, each, "read", None) for at, each in enumerate((INVOKE, OK)))
+    history = History.from_ops(Op(at, 0, 0, type_, "read", None) for at, type_ in enumerate((INVOKE, OK)))
     results = Results(valid=True, exit_code=0, rules=rules_with(*found))
     finished = Finished(None, results, history, ExitCode.VALID, "", False)
     return replace(summarise_run(RoundOrder(number, Recipe("bank", 1, sort="guided"), 90, {}), finished), recipe=PARENT)
@@ -63,7 +63,10 @@ def test_each_rule_and_cause_is_a_finding_that_fails_nothing(tmp_path):
     tally.rounds.append(valid_round(2, KNOWN))
     summary = summarise_search(tmp_path, tally, code_of_search(tally))
     assert (summary.exit_code, summary.messages, summary.rule_checks) == (0, 10_000, 2_468)
-    assert [(each.listed().status, each.rounds) for each in summary.findings] == [("known", [1, 2]), ("new", [1])]
+    assert [(finding.listed().status, finding.rounds) for finding in summary.findings] == [
+        ("known", [1, 2]),
+        ("new", [1]),
+    ]
     assert list(rounds_overview(summary).outcomes()) == ["explore"]
     assert deserves_folder(tally.rounds[0], [])
     write_tally(tmp_path, tally)
@@ -97,24 +100,24 @@ def test_the_variant_of_a_focused_round_is_focused_and_says_why_it_was_drawn(tmp
 
 def test_a_rule_gets_only_its_first_variant_before_each_sort_has_had_a_round():
     tally = replace(search_after(broken()), sorts_drawn={"bank": 1, "table": 1, "guided": 1})
-    assert [bool(each.purpose) for each in drawn(tally, 6)] == [True, False, False, False, True, True]
+    assert [bool(recipe.purpose) for recipe in drawn(tally, 6)] == [True, False, False, False, True, True]
 
 
 def test_variants_keep_what_the_user_has_fixed():
     tally = search_after(broken(), workload="scans", given={"read-from": "stale"}, nemeses=("raft",))
-    assert [replace(each, purpose="") for each in drawn(tally, 3)] == [PARENT] * 3
+    assert [replace(recipe, purpose="") for recipe in drawn(tally, 3)] == [PARENT] * 3
 
 
 def test_a_variant_with_the_bank_does_not_inherit_the_longest_tick():
     tally = search_after(broken("one-lock"))
     tally.rounds[0].recipe = Recipe("scans", 7, ("raft",), {"tick-ms": 1000}, sort="guided")
-    ticks = {each.workload: each.options["tick-ms"] for each in drawn(tally, 3)}
+    ticks = {recipe.workload: recipe.options["tick-ms"] for recipe in drawn(tally, 3)}
     assert ticks == {"bank": 400, "append": 1000}
 
 
 def test_many_broken_rules_leave_half_of_the_rounds_to_the_search():
     tally = search_after(*(broken(f"rule{number}") for number in range(9)))
-    assert sum(each.seed == PARENT.seed for each in drawn(tally, 19)) == 10
+    assert sum(recipe.seed == PARENT.seed for recipe in drawn(tally, 19)) == 10
 
 
 @pytest.mark.parametrize(("again", "words", "variants"), [([broken()], "may be its harm", 1), ([], "no harm", 3)])

@@ -29,7 +29,7 @@ def search(fixed=(), workload="append", **options):
 
 
 def generation(drawing, number=0, size=GENERATION):
-    return [drawing.spec(number * GENERATION + each) for each in range(size)]
+    return [drawing.spec(number * GENERATION + offset) for offset in range(size)]
 
 
 def test_runs_differ_and_leave_some_faults_out():

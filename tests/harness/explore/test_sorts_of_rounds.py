@@ -54,7 +54,7 @@ def test_no_two_sorts_have_the_same_name():
 def test_a_sort_whose_rounds_are_no_runs_is_drawn_carried_out_and_repeated(tmp_path, monkeypatch):
     add_sort(monkeypatch)
     summary = search_in_memory("made-up", tmp_path, 12)
-    first, second, third = (each.number for each in summary.progress if each.workload == "made up")
+    first, second, third = (round_.number for round_ in summary.progress if round_.workload == "made up")
     lost, failed = summary.findings
     assert (first, lost.rounds, lost.repeat) == (2, [second], f"quorumquake send {lost.scenario}")
     assert Path(lost.scenario).read_text() == "prewrite"
@@ -75,4 +75,4 @@ def test_a_new_sort_leaves_the_other_sorts_their_rounds_also_across_a_resume(tmp
 
     before = list(drawn(12))
     add_sort(monkeypatch)
-    assert [each for each in drawn(12 + inserted) if each.sort != "made-up"] == before
+    assert [recipe for recipe in drawn(12 + inserted) if recipe.sort != "made-up"] == before

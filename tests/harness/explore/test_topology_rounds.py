@@ -53,8 +53,8 @@ def test_every_round_has_the_cluster_of_the_file_and_some_lose_a_zone(given, tmp
     tally = continued(tmp_path, RoundsTally, FIXED_IN_ROUNDS, options)
     tally.nemeses = tuple(name for name in tally.nemeses if name in ("zone-loss", "kill", "partition"))
     recipes = [draw_next(tally) for _ in range(8)]
-    assert any("zone-loss" in each.nemeses for each in recipes)
-    for recipe in (each for each in recipes if each.workload != FUZZ):
+    assert any("zone-loss" in recipe.nemeses for recipe in recipes)
+    for recipe in (recipe for recipe in recipes if recipe.workload != FUZZ):
         servers = round_spec(RoundOrder(1, recipe, 90, tally.given)).docker
         assert (servers.kv, servers.replicas, servers.small_limits, servers.api_v2) == (6, 5, None, False)
 

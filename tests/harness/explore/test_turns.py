@@ -48,7 +48,7 @@ def search(tmp_path, monkeypatch):
 
 
 def sorts_in(tally):
-    return [each.recipe.sort for each in tally.rounds]
+    return [round_.recipe.sort for round_ in tally.rounds]
 
 
 def test_a_search_tries_each_sort_once_before_any_repeats(search):
@@ -78,7 +78,7 @@ def test_a_build_or_a_pull_lengthens_no_round(search, slow):
         ended.overhead_s = slow.get(ended.number, ended.overhead_s)
 
     usual, prepared = (search(3000, change, overhead_s=20)[0].rounds[:8] for change in (lambda _: None, prepare))
-    assert [each.testing_s for each in prepared] == [each.testing_s for each in usual]
+    assert [round_.testing_s for round_ in prepared] == [round_.testing_s for round_ in usual]
 
 
 def test_a_build_does_not_count_as_a_cost_of_the_first_sort(search):
@@ -106,19 +106,19 @@ def test_the_first_round_of_each_machine_and_each_start_may_build(tmp_path, mach
 
 @pytest.mark.parametrize(("limit_s", "lengths"), [(1, [200]), (500, [200, 200])])
 def test_a_fixed_length_stays_and_the_first_round_always_begins(search, limit_s, lengths):
-    assert [each.testing_s for each in search(limit_s, length_s=200)[0].rounds] == lengths
+    assert [round_.testing_s for round_ in search(limit_s, length_s=200)[0].rounds] == lengths
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("fertile", ["storm", "backups"])
 def test_an_hour_prefers_the_sort_that_reaches_most_and_starves_none(search, fertile):
     def reach(ended):
-        ended.states = [f"{ended.number} {each}" for each in range(20 if ended.recipe.sort == fertile else 1)]
+        ended.states = [f"{ended.number} {number}" for number in range(20 if ended.recipe.sort == fertile else 1)]
 
     tally, _ = search(3600, reach)
     seconds = Counter()
-    for each in tally.rounds:
-        seconds["bank" if each.recipe.workload == "bank" else ""] += each.testing_s
+    for round_ in tally.rounds:
+        seconds["bank" if round_.recipe.workload == "bank" else ""] += round_.testing_s
     assert 0.24 <= seconds["bank"] / seconds.total() < 0.45
     counts = Counter(sorts_in(tally))
     assert counts[fertile] > 1.5 * counts["focused"]
@@ -145,9 +145,9 @@ def test_a_sort_that_fails_at_once_does_not_take_the_search(search):
 
 
 def test_some_rounds_have_backups_and_faults_of_their_storage(search):
-    recipes = [each.recipe for each in search(3600, length_s=60)[0].rounds]
-    assert {each.sort for each in recipes if each.options.get("backups")} == {"backups"}
-    assert {each.sort for each in recipes if "backup-storage" in each.nemeses} == {"backups"}
+    recipes = [recipe.recipe for recipe in search(3600, length_s=60)[0].rounds]
+    assert {recipe.sort for recipe in recipes if recipe.options.get("backups")} == {"backups"}
+    assert {recipe.sort for recipe in recipes if "backup-storage" in recipe.nemeses} == {"backups"}
 
 
 def test_a_search_says_why_it_has_no_backups():

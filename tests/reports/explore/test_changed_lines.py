@@ -30,7 +30,7 @@ def words(changed):
 
 def test_each_function_that_never_ran_is_named():
     changed = changed_lines(CODE, [ENTERED])
-    assert [each.name for each in changed.not_run] == NAMES[1:]
+    assert [function.name for function in changed.not_run] == NAMES[1:]
     facts = changed_facts(changed)
     assert all(f"{name} ({PATH}:" in facts["never ran"] for name in NAMES[1:])
     assert facts["in part"] == f"{NAMES[0]} ({PATH}:10), without lines 11-12"

@@ -1,1 +1,1 @@
-"""One module for each sort of round. ``catalogue.py`` lists them, and ``sort.py`` has their interface."""
+"""The sorts of rounds that belong to no other capability. ``../catalogue.py`` lists all sorts."""

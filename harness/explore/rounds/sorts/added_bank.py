@@ -27,15 +27,16 @@ class AddedBank(DeepRun):
         return needs_bank(turn)
 
     def draw(self, turn: Turn) -> Recipe:
-        """Draw as for a guided round."""
+        """Draw a guided round with the bank as its workload."""
         return draw_guided(turn, BANK)
 
 
 def needs_bank(turn: Turn) -> bool:
-    """Return whether the bank would fall below its share if a round as long as the longest had another workload."""
+    """Return whether the bank would fall below its share after one more long round of another workload."""
     rounds = [*turn.tally.rounds, *turn.running]
-    longest_s = max((each.testing_s for each in rounds), default=0) or SHORTEST_S
-    lengths = [each.testing_s or longest_s for each in rounds]  # or a bank that cannot start would take all rounds
-    bank_s = sum(length for each, length in zip(rounds, lengths, strict=True) if each.recipe.workload == BANK)
+    longest_s = max((round_.testing_s for round_ in rounds), default=0) or SHORTEST_S
+    # A round that did not test counts as the longest. Otherwise a bank that cannot start would take all rounds.
+    lengths = [round_.testing_s or longest_s for round_ in rounds]
+    bank_s = sum(length for round_, length in zip(rounds, lengths, strict=True) if round_.recipe.workload == BANK)
     is_short = bank_s < _SHARE * (sum(lengths) + longest_s)
     return is_short and not turn.tally.workload and BANK not in beyond_driver(turn.given)

@@ -44,9 +44,9 @@ class Focus(msgspec.Struct, frozen=True):
 
     Attributes:
         every_s: the time from one fault to the next.
-        options: the choices that replace the usual ones.
+        options: the choices of options that replace the usual choices.
         nemeses: the nemeses of the round.
-        needs: further nemeses that the Docker engine must support, since the fault uses their means.
+        needs: further nemeses that the Docker engine must support, because the fault uses their mechanisms.
         settings: values that ``--vary-settings`` must draw for the stores.
     """
 
@@ -124,4 +124,4 @@ def _possible_kinds(turn: Turn) -> list[str]:
     """Return the kinds of faults that a round can repeat, with the release of TiKV and the available nemeses."""
     if "safe-ts" in too_new_modes(turn.given):
         return []
-    return [kind for kind, each in FOCUSES.items() if {*each.nemeses, *each.needs} <= set(turn.nemeses)]
+    return [kind for kind, focus in FOCUSES.items() if {*focus.nemeses, *focus.needs} <= set(turn.nemeses)]

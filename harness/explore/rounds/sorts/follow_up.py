@@ -18,14 +18,14 @@ _ATTEMPTS: Final = 3  # for each rule and cause
 
 
 class Exposure(NamedTuple):
-    """What a follow-up changes: the way to read, the workload, and one more nemesis. An empty field changes nothing."""
+    """What a follow-up changes: the read mode, the workload, and one more nemesis. An empty field changes nothing."""
 
     read_from: str
     workload: str = ""
     nemesis: str = ""
 
 
-# Replicas that differ show when each of them serves reads, or when another one becomes the leader.
+# Clients see a difference between replicas when each replica serves reads, or when the leader changes.
 _OF_REPLICAS: Final = (
     Exposure("follower"),
     Exposure("leader", "register", "partition"),
@@ -73,7 +73,7 @@ class FollowUp(DeepRun):
 
 
 def _rules_to_follow(turn: Turn) -> list[tuple[str, Recipe]]:
-    """Return the label of each new broken rule without harm that has attempts left, and the first recipe with it."""
+    """Return the label and first recipe of each new broken rule that has shown no harm and has attempts left."""
     return [
         (label, rounds[0].recipe)
         for label, rounds in new_rules(turn.tally).items()

@@ -1,7 +1,7 @@
 """Guided rounds, the usual ones: a drawn workload with drawn options, which ``guide.py`` steers towards rare states.
 
-A round has few faults, and mostly one way to lock, to commit and to read, because one can repair what another broke
-("swarm testing").
+A round has few faults, and mostly one mode each to lock, to commit and to read, because one fault or mode can
+repair what another broke ("swarm testing").
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from quorumquake.nemesis.registry import CHURN, RAFT
 
 # Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
 _RAFT_AND_CHURN: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
-_LEAST_WORK: Final = {"replicas": 3, "change-feed": False, "accounts": 20}  # for the stores
+_LEAST_WORK: Final = {"replicas": 3, "change-feed": False, "accounts": 20}  # these values load the stores least
 
-_FRESH_ONE_IN: Final = 2  # rounds are drawn anew, so that the search does not stay near its first rounds
-_NEW_NEMESES_ONE_IN: Final = 3  # variants keep the seed, and so the settings of the stores, and get other nemeses
+_FRESH_ONE_IN: Final = 2  # one round in two is no variant, so that the search does not stay near its first rounds
+_NEW_NEMESES_ONE_IN: Final = 3  # one variant in three gets new nemeses, and keeps the seed and so the settings
 
 
 class Guided(DeepRun):
@@ -38,7 +38,7 @@ class Guided(DeepRun):
 
     name = "guided"
     title = "other workloads"
-    weight = 2  # it has most workloads and nemeses to itself
+    weight = 2  # only this sort draws most of the workloads and nemeses
     shortest_s = 60
 
     def can_draw(self, turn: Turn) -> bool:
@@ -60,7 +60,7 @@ def draw_guided(turn: Turn, workload: str | None) -> Recipe:
     parent = None if stream.chance(1, _FRESH_ONE_IN) else guide.draw_parent(stream, workloads)
     chosen = parent.workload if parent else stream.choice(workloads)
     fitting = nemeses_for(chosen, turn.nemeses, given.get("nemesis", ()) if turn.tally.workload else ())
-    # All candidates get the same ones, because raft and churn deserve their share also when their states are common.
+    # All candidates share this choice, because raft and churn deserve their share also when their states are common.
     raft_and_churn = stream.choice(_RAFT_AND_CHURN)
     missing_version, is_starved = guide.missing_version(chosen), guide.starves(chosen)
 

@@ -32,7 +32,7 @@ from quorumquake.nemesis.outage_faults import Outage
 from quorumquake.nemesis.registry import FAULTS, select, why_unavailable
 from quorumquake.nemesis.situation import PD, TIKV
 
-_EARLIER_NEMESES: Final = (0, 1, 1, 2, 2)  # how many act before the outage
+_EARLIER_NEMESES: Final = (0, 1, 1, 2, 2)  # how many nemeses act before the outage
 _CLUSTER: Final = {"tick-ms": 200, "replicas": 3}  # the shortest bound; PD has three members by default
 _HIBERNATES: Final = {"raftstore.hibernate-regions": True}
 
@@ -57,16 +57,17 @@ class Theme(msgspec.Struct, frozen=True):
         return cast("Outage", FAULTS[self.kind])
 
     def fits(self, version: str) -> bool:
-        """Return whether a TiKV of this version can have this outage. An older store never ends itself."""
+        """Return whether a TiKV of this version can have this outage. An older store never exits on a hung disk."""
         return self.settings.get(HANG_TIMEOUT) != ENDS_SOON or not lacks(version, HANG_TIMEOUT)
 
     def why_not_with(self, settings: Table) -> str:
         """Return why stores with the user's settings cannot have this outage; empty if they can."""
-        has_other = self.settings.get(HANG_TIMEOUT) == ENDS_SOON != value_at(settings, HANG_TIMEOUT, ENDS_SOON)
+        needs_timeout = self.settings.get(HANG_TIMEOUT) == ENDS_SOON
+        has_other = needs_timeout and value_at(settings, HANG_TIMEOUT, ENDS_SOON) != ENDS_SOON
         return f'it needs {HANG_TIMEOUT} = "{ENDS_SOON}"' if has_other else ""
 
 
-# Tallies store these names. Neighbours differ, so that a short search has several kinds.
+# Tallies store these names. Adjacent entries differ in kind or target, so that a short search has several kinds.
 OUTAGES: Final = {
     "a store's disk hangs": Theme("outage-disk-stall", TIKV, settings={**_HIBERNATES, HANG_TIMEOUT: NEVER_ENDS}),
     "a store is replaced": Theme("outage-replace-store", TIKV),
@@ -123,7 +124,7 @@ class WithOutage(DeepRun):
         stream = turn.stream
         theme = turn.themes[(turn.tally.seed + turn.drawn) % len(turn.themes)]
         lacking = beyond_driver(turn.given)
-        workloads = [each for each in WORKLOADS if each not in lacking]
+        workloads = [name for name in WORKLOADS if name not in lacking]
         fixed = BANK if needs_bank(turn) else turn.tally.workload  # as the only sort, it gives the bank its share
         workload = fixed or stream.choice(turn.guide.untried(workloads) or workloads)
         seed = draw_seed(stream, OUTAGES[theme].settings)
@@ -159,9 +160,9 @@ class WithOutage(DeepRun):
 
 
 def reasons_against_outages(sample: Plan, version: str = "") -> dict[str, str]:
-    """Return the outages that this machine and version can have, each with the reason if the cluster rules one out.
+    """Return the outages that this machine and version support, each with why the cluster rules it out, or "".
 
-    ``version`` is the one that TiKV reports; by default its tag counts.
+    ``version`` is the version that TiKV reports; if it is empty, the tag of the image counts.
     """
     version = version or (sample.spec.docker.version if sample.spec.docker else "")
     spec = dataclasses.replace(sample.spec, nemesis=(OUTAGE,))
@@ -170,10 +171,13 @@ def reasons_against_outages(sample: Plan, version: str = "") -> dict[str, str]:
         return {}
     selection = select([OUTAGE], *offer)
     topology = topology_of(spec, sample.cluster, sample.workload, selection)
-    available = {name: each for name, each in OUTAGES.items() if each.kind in selection.kinds and each.fits(version)}
+    available = {
+        name: outage for name, outage in OUTAGES.items() if outage.kind in selection.kinds and outage.fits(version)
+    }
     own = plain_settings(spec.docker, TIKV) if spec.docker else {}
     return {
-        name: each.fault.why_not_on(each.role, topology) or each.why_not_with(own) for name, each in available.items()
+        name: outage.fault.why_not_on(outage.role, topology) or outage.why_not_with(own)
+        for name, outage in available.items()
     }
 
 

@@ -63,12 +63,12 @@ class Programs(Sort):
         ended.faults, ended.crowding = outcome.faults, outcome.crowding or ""
         ended.only_fell_short = bool(outcome.only_fell_short)
         if ended.crowding and ended.code == ExitCode.UNKNOWN:
-            ended.doubted = [each.name for each in ended.findings if rests_on_time(each.name)]
+            ended.doubted = [finding.name for finding in ended.findings if rests_on_time(finding.name)]
         ended.unverified = [name for name in recipe.nemeses if name not in names_of(outcome.faults)]
         return ended
 
     def repeat(self, finding: Finding, folder: Path) -> Repeat | None:
-        """Return the program that has shown the finding, if one has."""
+        """Return how to repeat the program that has shown the finding; None if the finding has no program."""
         if not finding.program:
             return None
         file = folder / finding.program
@@ -83,5 +83,5 @@ def options_of_round(order: RoundOrder) -> dict[str, Any]:
     if "broken-rules" in order.given:  # programs have no other advisory check
         options["broken-rules"] = order.given["broken-rules"]
     options.pop("known", None)  # the order has its entries
-    options.pop("no-keep-data", None)  # programs keep none
+    options.pop("no-keep-data", None)  # programs keep no data anyway
     return options | {"seed": recipe.seed, "time-limit": float(order.length_s), "without": recipe.without}

@@ -19,12 +19,12 @@ from quorumquake.harness.explore.rounds.tally import Recipe
 from quorumquake.harness.fuzz.trial import with_enough_stores
 from quorumquake.harness.run.plan import Plan
 
-_ONE_IN: Final = 3  # of these rounds has three stores, and one has API version 2
-_IN_LOCKSTEP_ONE_IN: Final = 4  # of all rounds; the others do not use the base
+_ONE_IN: Final = 3  # one round in three has three stores; independently, one in three has API version 2
+_IN_LOCKSTEP_ONE_IN: Final = 4  # one round in four; the other rounds do not use the build of --against
 
 
 class SingleRequests(Programs):
-    """A search for programs of single requests. These have their own events, so the round has no nemesis.
+    """A search for programs of single requests. The programs have their own events, so the round has no nemesis.
 
     With ``--against``, both builds get the programs in lockstep.
     """
@@ -32,14 +32,14 @@ class SingleRequests(Programs):
     name = "single-requests"
     title = SINGLE_REQUESTS
     ruled_out_by = (SMALL_LIMITS,)  # a store would refuse requests, drop locks or split regions by itself
-    shortest_s = 60  # most of the mutants that it finds take no longer
+    shortest_s = 60  # enough for most of the mutants that this sort finds
 
     def can_draw(self, turn: Turn) -> bool:
         """Offer a round unless the user has chosen the load, or TiKV is older than the releases that we support."""
         return turn.may_choose_load and not is_older(version_in(turn.given), OLDEST)
 
     def comes_first(self, turn: Turn) -> bool:
-        """Begin a search with ``--against``, and take every fourth round unless a diff divides the time."""
+        """With ``--against``, take the first round, and every fourth round unless ``--diff`` aims the search."""
         tally = turn.tally
         is_aimed = tally.diff and components_of(tally.diff.paths)
         is_due = not turn.drawn or (not is_aimed and _IN_LOCKSTEP_ONE_IN * turn.drawn <= tally.drawn)
