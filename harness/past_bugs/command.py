@@ -57,7 +57,7 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
 
 
 def _tested(trials: Mapping[str, Trial]) -> str:
-    specs = [each.spec for each in trials.values() if isinstance(each, RunTrial)]
+    specs = [trial.spec for trial in trials.values() if isinstance(trial, RunTrial)]
     return f"past bugs on {cluster_words(specs) if specs else 'a cluster in Docker'}"
 
 
@@ -90,13 +90,13 @@ def unknown_without_sequence(name: str, outcome: RunOutcome, trial: Trial) -> Ru
 
 def _took_place(trace: Trace) -> bool:
     """Whether each step succeeded, or was refused because its key exists, as a sound store refuses an insert."""
-    return all(each.status == "ok" or each.error.startswith("already exists") for each in trace.outcomes)
+    return all(outcome.status == "ok" or outcome.error.startswith("already exists") for outcome in trace.outcomes)
 
 
 def why_incomplete(
     planned: Sequence[PlannedFault], injected: Sequence[InjectedFault], name: str = "", writes: Sequence[int] = ()
 ) -> str:
-    """Return a sentence on what a run lacks of the scenario ``name``; empty if it lacks nothing.
+    """Return a sentence on the part of the scenario ``name`` that did not happen; empty if all of it happened.
 
     Each planned fault must be verified at its time, and the scenario's entry in ``CONDITIONS`` must hold.
     ``writes`` has the times of the successful writes of registers, in ns.

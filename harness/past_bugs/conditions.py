@@ -11,7 +11,7 @@ from typing import Final
 from quorumquake.harness.history.faults import InjectedFault
 
 # Takes a scenario's verified faults in their planned order, and the times of the run's successful writes in ns.
-# Returns a sentence on what was missing; empty if nothing was.
+# Returns a sentence on what was missing; empty if the condition holds.
 Condition = Callable[[Sequence[InjectedFault], Sequence[int]], str]
 
 BACKLOG_WRITES: Final = 512  # of 128 KB each; they fill the largest batch that a store applies

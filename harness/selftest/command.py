@@ -28,12 +28,12 @@ from quorumquake.reports.terminal.pace import paced_say
 MOST_RUNS: Final = 100
 
 
-def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, table: Path | None) -> ExitCode:
+def selftest(names: Sequence[str], output_format: str | None, scenarios: Path | None, table: Path | None) -> ExitCode:
     """Look for planted bugs and print what found them.
 
     Args:
         names: the bugs; empty: all.
-        form: ``json`` or ``text``.
+        output_format: ``json`` or ``text``.
         scenarios: the folder for the shortest run with each bug.
         table: a Markdown file, in which the rows of these bugs are replaced.
 
@@ -63,7 +63,7 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
             say(f"interrupted after {len(rows)} of {count(len(chosen), 'bug')}")
             codes.append(ExitCode.INTERRUPTED)
     ordered = [rows[name] for name in chosen if name in rows]
-    show(as_json(ordered) if form == "json" else selftest_text(ordered))
+    show(as_json(ordered) if output_format == "json" else selftest_text(ordered))
     return worst_code([*codes, *map(_code, ordered)])
 
 
@@ -106,7 +106,7 @@ def search(name: str) -> tuple[PlantedBugRow, RunSpec | None]:
         found = [anomaly.name for anomaly in simulate_and_judge(spec)[0].anomalies()]
         row.runs = seed
         row.cpu_s = time.process_time() - began
-        row.anomaly = next((each for each in found if each in bug.expects), "")
+        row.anomaly = next((anomaly for anomaly in found if anomaly in bug.expects), "")
         if row.anomaly:
             row.sound = not simulate_and_judge(dataclasses.replace(spec, bug=None))[0].anomalies()
             return row, spec

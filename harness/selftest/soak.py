@@ -36,7 +36,7 @@ class CommitTally(msgspec.Struct):
     """The totals and findings of all soak runs on one git commit.
 
     Attributes:
-        runs: how many there were.
+        runs: the number of runs.
         operations: how many operations their clients began.
         findings: the commands that repeat the runs with an anomaly or an error.
     """
@@ -58,7 +58,7 @@ def soak(runs: int, file: Path | None, output: DetailedOutput) -> ExitCode:
             say("interrupted")
             source.codes.append(ExitCode.INTERRUPTED)
     code = worst_code(source.codes)
-    total = sum(each.runs for each in source.tallies.values())
+    total = sum(tally.runs for tally in source.tallies.values())
     totals = f"{count(source.tally.runs, 'run')} of this commit, {total:,} of all commits"
     if output.format == "json" or output.details:
         say(source.progress())
@@ -69,7 +69,7 @@ def soak(runs: int, file: Path | None, output: DetailedOutput) -> ExitCode:
 
 
 class _SoakRuns(Source[RunOutcome]):
-    """Draws the runs that follow those of all commits in a file, so that no run is repeated."""
+    """Draws runs by number. The numbers continue after the runs of all commits in the file, so no run repeats."""
 
     in_order = True
 
@@ -78,7 +78,7 @@ class _SoakRuns(Source[RunOutcome]):
         self.tallies = _read(file)
         self.tally = self.tallies.setdefault(_commit(), CommitTally())
         self.codes = [ExitCode.VALID]
-        self._first = self._next = sum(each.runs for each in self.tallies.values())
+        self._first = self._next = sum(tally.runs for tally in self.tallies.values())
         self._searches = _searches()
         self._ended = SearchSummary("", 0)  # the runs of this call
         self._say_progress = paced_say()
@@ -110,7 +110,7 @@ class _SoakRuns(Source[RunOutcome]):
             write_whole(self._file, msgspec.json.format(msgspec.json.encode(self.tallies)) + b"\n")
 
     def progress(self) -> str:
-        """Return the numbers of this commit."""
+        """Return a line with the numbers of runs and findings of this commit."""
         tally = self.tally
         return f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error"
 

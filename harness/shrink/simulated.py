@@ -1,6 +1,6 @@
-"""Shrinks a finding: to the fewest faults, then operations, then clients, then the simplest times.
+"""Shrinks a simulated run: to the fewest faults, then operations, then clients, then the simplest times.
 
-The operations of the clients are first written down. So an operation or a fault can be left out, and all others still
+The shrinker first fixes the clients' operations in a list. So it can drop an operation or a fault, and all others still
 happen at their times with their values. A replay counts if it has an anomaly of the same name. If a bug is planted, the
 replay must also have none without the bug: this shows that no change of the scenario has caused the anomaly.
 """
@@ -34,14 +34,14 @@ from quorumquake.workloads.parts.registry import make_workload, traits_of
 T = TypeVar("T")
 
 EFFORT: Final = 160_000  # entries of replayed histories; 120 s of CPU
-LEAST_EFFORT: Final = 100  # of a replay: even a run without operations takes time
+LEAST_EFFORT: Final = 100  # charged for a replay: even a run without operations takes time
 MANY: Final = 200  # operations; with more, a replay is slow, so the first steps are coarse
-PARTS: Final = 16  # many operations are first dropped in parts no smaller than one of this many
-TIMINGS: Final = 10  # network timings that a change gets, because any change also shifts the delays
+PARTS: Final = 16  # with more than MANY operations, the first pass drops them in about this many parts
+TIMINGS: Final = 10  # network timings to try for a change, because any change also shifts the delays
 TIMINGS_WITHOUT_FAULTS: Final = 10 * TIMINGS  # a scenario without faults is worth more attempts
 LAST_EFFORT: Final = EFFORT // 4  # is always granted for the last pass, so that no needless fault remains
 SAME_CLIENT_FACTOR: Final = 4  # operations of the anomaly's own clients count as this many times nearer to it
-GROWTH: Final = 3  # of the number of operations, each time that the anomaly does not come back
+GROWTH: Final = 3  # multiplies the number of kept operations whenever the anomaly does not come back
 LEAD_TIMES_NS: Final = (SECOND, 5 * SECOND, 15 * SECOND)  # before the first event; the shortest that works is kept
 STEPS_NS: Final = (SECOND, 100 * MILLISECOND, 10 * MILLISECOND, MILLISECOND)  # to which times are rounded
 
@@ -59,7 +59,7 @@ def shrink(spec: RunSpec, wanted: Collection[str] = (), say: Say = lambda _: Non
 
     Args:
         spec: a simulated run with an anomaly.
-        wanted: the names of the anomalies of which one must remain. Empty: the first one that the run reports.
+        wanted: the names of the anomalies of which one must remain. Empty: the first anomaly that the run reports.
         say: receives a sentence after each step.
 
     Raises:
@@ -99,7 +99,7 @@ def leave_out(items: Sequence[T], works: Callable[[tuple[T, ...]], bool], least:
 
 
 class _Shrinker:
-    """Replays ever simpler runs. ``best`` is the simplest one that had the anomaly."""
+    """Replays ever simpler runs. ``best`` is the simplest run that had the anomaly."""
 
     def __init__(self, spec: RunSpec, wanted: frozenset[str], first: tuple[Results, History], say: Say) -> None:
         schedule = plan_run(spec).schedule
@@ -111,7 +111,7 @@ class _Shrinker:
         self._replays = 1
 
     def run(self) -> Scenario:
-        self._write_operations()
+        self._fix_operations()
         if (count := len(self.best.operations or ())) > MANY:  # each replay takes long, so most of them go first
             self._drop_operations(least=count // PARTS)
         self._drop_faults()
@@ -142,10 +142,10 @@ class _Shrinker:
         self._history = history
         return True
 
-    def _works_at_times(self, tries: int = TIMINGS, **changes: Any) -> bool:
+    def _works_with_some_timing(self, tries: int = TIMINGS, **changes: Any) -> bool:
         """Replay the best run with these changes under up to ``tries`` network timings; keep one with the anomaly."""
         timings = range(self.best.timing, self.best.timing + tries)
-        return any(self._works(**changes, timing=each) for each in timings)
+        return any(self._works(**changes, timing=timing) for timing in timings)
 
     def _try(self, spec: RunSpec) -> tuple[Results, History]:
         results, history = simulate_and_judge(spec)
@@ -164,12 +164,12 @@ class _Shrinker:
 
     # Operations.
 
-    def _write_operations(self) -> None:
-        """Replace the drawn operations by a fixed list of the ones nearest to the anomaly, enough to reproduce it."""
+    def _fix_operations(self) -> None:
+        """Replace the drawn operations by a fixed list: enough of those nearest to the anomaly to reproduce it."""
         spec = self.best
         workload: Any = make_workload(spec.workload, spec.workload_options, "check")
         if spec.operations is None and isinstance(workload, Inspects):
-            return  # what it inspects depends on the phase after the faults
+            return  # what the workload inspects depends on the phase after the faults
         found, end = self._anomaly()
         limit = (end // SECOND + 2) * SECOND
         operations = operations_of(self._history, spec.concurrency)
@@ -193,7 +193,7 @@ class _Shrinker:
         while True:
             chosen = tuple(operations[index] for index in sorted(order[:count]))
             tries = TIMINGS if count <= MANY else 1  # with fewer operations, the network draws other delays
-            if self._works_at_times(tries, operations=chosen, faults=faults, time_limit_s=limit / SECOND):
+            if self._works_with_some_timing(tries, operations=chosen, faults=faults, time_limit_s=limit / SECOND):
                 self._report_progress()
                 return
             if count >= len(order):
@@ -237,7 +237,7 @@ class _Shrinker:
             self._report_progress()
 
     def _drop_targets(self) -> None:
-        """Let each fault hit as few nodes as possible, where it hits a group."""
+        """Let each fault that hits several nodes hit as few of them as possible."""
         for at, fault in enumerate(self.best.faults or ()):
             if len(fault.plan.get("nodes", ())) > 1 and "shape" not in fault.plan:
                 numbers = range(len(fault.plan["nodes"]))
@@ -248,7 +248,7 @@ class _Shrinker:
 
         If it does, keep the change.
         """
-        lists = ["nodes", *(each.name for each in FAULTS[fault.kind].parameters if each.each_node)]
+        lists = ["nodes", *(parameter.name for parameter in FAULTS[fault.kind].parameters if parameter.each_node)]
         plan = fault.plan | {name: [fault.plan[name][number] for number in kept] for name in lists}
         plan["on"] = "one" if len(kept) == 1 else "some"
         faults = list(self.best.faults or ())
@@ -277,7 +277,7 @@ class _Shrinker:
         operations = self.best.operations or ()
         left = sorted({op.client for op in operations})
         names = {client: number for number, client in enumerate(left)}
-        if self.best.concurrency > len(left) and not self._works_at_times(
+        if self.best.concurrency > len(left) and not self._works_with_some_timing(
             operations=_renamed(operations, names), concurrency=len(left)
         ):
             self._works(concurrency=left[-1] + 1)
@@ -286,10 +286,10 @@ class _Shrinker:
 
     def _vary_timing(self) -> None:
         """Drop the faults and operations that the anomaly does not need, trying several network timings each."""
-        if self.best.faults and not self._works_at_times(TIMINGS_WITHOUT_FAULTS, faults=()):
-            leave_out(self.best.faults, lambda kept: self._works_at_times(faults=kept))
+        if self.best.faults and not self._works_with_some_timing(TIMINGS_WITHOUT_FAULTS, faults=()):
+            leave_out(self.best.faults, lambda kept: self._works_with_some_timing(faults=kept))
         if self.best.operations:
-            leave_out(self.best.operations, lambda kept: bool(kept) and self._works_at_times(operations=kept))
+            leave_out(self.best.operations, lambda kept: bool(kept) and self._works_with_some_timing(operations=kept))
             self._number_clients()
         self._report_progress()
 

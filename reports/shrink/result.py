@@ -36,7 +36,7 @@ class ShrinkResult(msgspec.Struct, frozen=True):
         finding: the sort of finding that counted as a failure.
         other_findings: a run folder for each other sort that occurred.
         scenario: the scenario of ``best``, as TOML.
-        repeat: the command that runs it.
+        repeat: the command that runs the scenario.
     """
 
     finding: str
@@ -50,6 +50,6 @@ class ShrinkResult(msgspec.Struct, frozen=True):
 
 
 SHRUNK: Final = "shrunk.json"
-FRESH_RUNS: Final = 5  # measure a scenario after the search has selected it
-ENOUGH_FAILURES: Final = 3  # among those confirm it
+FRESH_RUNS: Final = 5  # the runs that measure a scenario after the search has selected it
+ENOUGH_FAILURES: Final = 3  # this many failures in the fresh runs confirm the scenario
 PROGRAM: Final = "program"  # the change that lets all ranges of a storm run the same steps

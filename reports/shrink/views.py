@@ -36,14 +36,14 @@ def shrink_text(result: ShrinkResult) -> str:
             lines.append(f"It is not confirmed: that takes {ENOUGH_FAILURES} failures in {FRESH_RUNS} fresh runs.")
         lines.append("What it leaves out may still make the bug more likely, and it may not need all that it keeps.")
     else:
-        runs = count(sum(each.trials + each.fresh for each in result.tried), "run")
+        runs = count(sum(variant.trials + variant.fresh for variant in result.tried), "run")
         lines = [f"The finding did not come back in {runs}. It may be rare: raise --time-limit and --round-time."]
     if result.tried:
         lines += ["", f"Runs with {printable(result.finding)}:", f"  {'search':<8} {'fresh':<8} scenario"]
-    for each in result.tried:
-        trials = f"{each.failed_trials} of {each.trials}" if each.trials else "-"
-        fresh = f"{each.failed_fresh} of {each.fresh}" if each.fresh else "-"
-        lines.append(f"  {trials:<8} {fresh:<8} {variant_words(each.kinds, each.changes)}")
+    for variant in result.tried:
+        trials = f"{variant.failed_trials} of {variant.trials}" if variant.trials else "-"
+        fresh = f"{variant.failed_fresh} of {variant.fresh}" if variant.fresh else "-"
+        lines.append(f"  {trials:<8} {fresh:<8} {variant_words(variant.kinds, variant.changes)}")
     lines.append("")
     lines += [f"also found: {printable(sort)}, in {folder}" for sort, folder in result.other_findings.items()]
     lines.append(f"repeat:     {result.repeat}")

@@ -18,7 +18,7 @@ Kinds = frozenset[str]
 
 FEW_KINDS: Final = 3  # the goal of the search, and the size of the largest cause
 _FAILS: Final = 0.7  # the assumed chance that a run with all kinds of the cause fails
-_PER_MISSING_KIND: Final = 0.15  # the factor on that chance; another fault may do the work of a missing one
+_PER_MISSING_KIND: Final = 0.15  # multiplies that chance; it is not 0, because another fault may have the same effect
 _COVERED: Final = 0.4  # the share of the weight that a run should test; below half, because a miss says little
 _MOST_MISSES: Final = 4  # a cause is given up after this many runs in a row that had it and did not fail
 
@@ -54,7 +54,7 @@ class PossibleCauses:
         return sorted(kinds, key=lambda kind: (-fmean(self._suspicions[kind]), kind))
 
     def next_kinds(self, failing: Kinds, too_rare: Collection[Kinds]) -> Kinds | None:
-        """Return the part of ``failing`` that holds its likeliest causes; None if all of them were given up.
+        """Return the subset of ``failing`` that contains the likeliest causes; None if all causes were given up.
 
         Runs with one of the sets in ``too_rare`` seldom fail, so no cause lies within such a set.
         """
@@ -66,7 +66,7 @@ class PossibleCauses:
             if cause <= chosen or len(chosen | cause) > most:
                 continue
             chosen |= cause
-            covered = sum(weight for each, weight in weights.items() if each <= chosen)
+            covered = sum(weight for other, weight in weights.items() if other <= chosen)
             if len(chosen) >= FEW_KINDS and covered >= wanted:
                 break
         return chosen or None

@@ -48,7 +48,7 @@ from quorumquake.reports.terminal.console import as_json, say, show
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
 _LENGTH_MARGIN: Final = 1.5  # times the time that the original run needed to fail
-_FEWEST_RUNS: Final = 15  # no run tests for longer than this part of the time limit
+_FEWEST_RUNS: Final = 15  # by default, a run tests for at most the time limit divided by this number
 _PLANNED_SHARE: Final = 0.98  # of the time limit, because the last run may be slower than the others
 _SHORTEST_S: Final = 10
 _MOST_ERRORS: Final = 3  # runs in a row that the environment ends
@@ -80,12 +80,14 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         say(f"the new clusters cannot have these faults of the run: {listed(lacking)}")
     whole = Variant(frozenset(kinds))
     planned = {whole: scenarios.scenario(whole)}
-    usual_out = spec.out if Path(spec.out).is_dir() else RUN["out"].default  # a search removes that of each round
+    usual_out = spec.out if Path(spec.out).is_dir() else RUN["out"].default  # explore removes a round's folder
     folder = RunFolder.create(Path(typed.get("out", usual_out)), "shrink", f"seed{spec.seed}")
     say(f"looking for {sort} in runs of {length_s:g} s on new clusters in Docker, with {options['version']}")
     say(f"starting from {count(len(kinds), 'kind')} of faults; recording to {folder.path}")
 
-    unsaved = {name: typed[name] for name in (*CLIENT, "workload-opt") if name in typed}  # no scenario has them
+    unsaved = {
+        name: typed[name] for name in (*CLIENT, "workload-opt") if name in typed
+    }  # a scenario stores none of these
     repeats = _Repeats(scenarios, planned, sort, folder.path, unsaved)
     search = VariantSearch(
         {kind: suspicion[kind] for kind in kinds},
@@ -141,7 +143,9 @@ def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly
     story = build_story(folder, results, history)
     if story is None or sort_of(results.anomalies()[story.anomaly]) != sort_of(anomaly):
         return suspicion_of(anomaly, faults_of(history), ())
-    return suspicion_of(results.anomalies()[story.anomaly], faults_of(history), [each.kind for each in story.touching])
+    return suspicion_of(
+        results.anomalies()[story.anomaly], faults_of(history), [fault.kind for fault in story.touching]
+    )
 
 
 def _programs_before(folder: RunFolder, results: Results, history: History, anomaly: Anomaly) -> list[str]:
@@ -149,7 +153,7 @@ def _programs_before(folder: RunFolder, results: Results, history: History, anom
     story = build_story(folder, results, history)  # a run that has only broken a rule has none
     regions = anomaly.about.regions or (story.regions if story else [])
     found = read_storm(folder).leading_to(regions, anomaly.end_ns or 0)
-    return list(dict.fromkeys(each.program for each in found))
+    return list(dict.fromkeys(program_run.program for program_run in found))
 
 
 def _search_to_end(search: VariantSearch) -> ExitCode:
@@ -261,10 +265,10 @@ def _result_of(search: VariantSearch, repeats: _Repeats, best: Scenario, file: P
             kinds=sorted(variant.kinds),
             changes=dict(sorted(variant.changes)),
             trials=len(trials),
-            failed_trials=sum(each.failed is True for each in trials),
+            failed_trials=sum(repeat.failed is True for repeat in trials),
             fresh=len(fresh),
-            failed_fresh=sum(each.failed is True for each in fresh),
-            folders=[each.folder for each in (*trials, *fresh) if each.failed],
+            failed_fresh=sum(repeat.failed is True for repeat in fresh),
+            folders=[repeat.folder for repeat in (*trials, *fresh) if repeat.failed],
         )
 
     tried = [counted(variant) for variant in search.trials | search.fresh]
@@ -275,7 +279,7 @@ def _result_of(search: VariantSearch, repeats: _Repeats, best: Scenario, file: P
         other_findings=repeats.others,
         scenario=scenario_text(best),
         repeat=command_text("run", "--scenario", str(file), *best.spec.replay_options()),
-        exit_code=ExitCode.ANOMALY if any(each.folders for each in tried) else ended,
+        exit_code=ExitCode.ANOMALY if any(variant.folders for variant in tried) else ended,
     )
 
 

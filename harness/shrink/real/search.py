@@ -1,4 +1,4 @@
-"""Searches for a small variant of a real run that often has the same finding. It knows nothing of clusters.
+"""Searches for a small variant of a real run that often has the same finding. This module starts no cluster.
 
 One failure selects a variant, and may be luck. So only the fresh runs after that measure how often the variant fails.
 The search first measures a variant with few kinds of faults, and spends only the remaining time on smaller ones.
@@ -15,7 +15,7 @@ from quorumquake.harness.shrink.real.causes import FEW_KINDS, Kinds, PossibleCau
 from quorumquake.reports.shrink.result import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM
 
 OVERHEAD_S: Final = 35.0  # to start, check and remove a cluster; the estimate until a run has taken longer
-_ATTEMPTS: Final = 2  # at each further simplification
+_ATTEMPTS: Final = 2  # how often the search tries each further simplification
 
 OptionValue = tuple[str, Any]  # the name of an option, and a value for it
 
@@ -28,7 +28,7 @@ class Variant(NamedTuple):
 
     @property
     def steps(self) -> list[StormStep]:
-        """The steps of its program; none if it has no such change."""
+        """The steps of the storm's program that the variant sets; empty if it sets no program."""
         program = dict(self.changes).get(PROGRAM)
         return parse_program(program) if program else []
 
@@ -41,10 +41,10 @@ class Repeat(NamedTuple):
     """The outcome of one run of a variant.
 
     Attributes:
-        failed: whether it had the finding; None if it could not be carried out.
+        failed: whether the run had the finding; None if the run could not be carried out.
         suspicion: how close the faults of each kind came to that finding.
-        folder: its run folder, if that was kept.
-        unused_s: how long before its time limit an anomaly stopped it.
+        folder: its run folder, if the folder was kept.
+        unused_s: how long before its time limit an anomaly stopped the run.
     """
 
     failed: bool | None
@@ -62,7 +62,7 @@ class VariantSearch:
         repeat: runs a variant once. Its second argument says whether the run is a fresh one.
         left_s: returns the time that remains.
         length_s: the time limit of each run.
-        programs: those that may have led to the finding of a storm, the likeliest first.
+        programs: the programs that may have led to the finding of a storm, the likeliest first.
 
     Attributes:
         trials: the runs that served to select each variant.
@@ -102,14 +102,14 @@ class VariantSearch:
                 return
 
     def best(self) -> Variant:
-        """Return the smallest confirmed variant; without one, that with most failures in fresh runs, and least size."""
-        confirmed = [each for each in self._selected if self._is_confirmed(each)]
+        """Return the smallest confirmed variant; if there is none, the variant with most failures in fresh runs."""
+        confirmed = [variant for variant in self._selected if self._is_confirmed(variant)]
         if confirmed:
             return min(confirmed, key=_size)
-        return min(self._selected, key=lambda each: (-self._fresh_count(each, failed=True), _size(each)))
+        return min(self._selected, key=lambda variant: (-self._fresh_count(variant, failed=True), _size(variant)))
 
     def _smallest_promising(self) -> Variant | None:
-        return min((each for each in self._selected if not self._is_too_rare(each)), key=_size, default=None)
+        return min((variant for variant in self._selected if not self._is_too_rare(variant)), key=_size, default=None)
 
     def _with_one_program(self, variant: Variant) -> Variant:
         """Find a program that fails when all ranges run it, and drop steps. Return the last variant that failed."""
@@ -126,7 +126,7 @@ class VariantSearch:
 
     def _with_few_kinds(self, variant: Variant) -> Variant:
         """Leave out kinds of faults until few remain. Return the last variant that failed."""
-        too_rare = [each.kinds for each in self.fresh if self._is_too_rare(each)]
+        too_rare = [measured.kinds for measured in self.fresh if self._is_too_rare(measured)]
         while len(variant.kinds) > FEW_KINDS and self._has_time_for_trial():
             if self.trials:
                 kinds = self._causes.next_kinds(variant.kinds, too_rare)
@@ -177,7 +177,7 @@ class VariantSearch:
         return outcome.failed
 
     def _whole_run_s(self) -> float:
-        """Return how long a run takes that no anomaly stops."""
+        """Return how long a run takes if no anomaly stops it early."""
         return max(self._estimate_s, fmean(self._whole_s or [0]))
 
     def _has_time_for_trial(self) -> bool:
@@ -188,7 +188,7 @@ class VariantSearch:
         return self._left_s() >= whole_s + short_runs * failing_s + (FRESH_RUNS - short_runs) * whole_s
 
     def _fresh_count(self, variant: Variant, *, failed: bool) -> int:
-        return sum(each.failed is failed for each in self.fresh.get(variant, ()))
+        return sum(repeat.failed is failed for repeat in self.fresh.get(variant, ()))
 
     def _is_confirmed(self, variant: Variant) -> bool:
         return self._fresh_count(variant, failed=True) >= ENOUGH_FAILURES

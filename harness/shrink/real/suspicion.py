@@ -22,7 +22,7 @@ def suspicion_of(anomaly: Anomaly, faults: Sequence[InjectedFault], touching: Se
     suspicion: dict[str, float] = {}
     for fault in faults:
         suspicion[fault.kind] = max(_closeness_in_time(fault, anomaly), suspicion.get(fault.kind, 0))
-    for rank, kind in enumerate(dict.fromkeys(each for each in touching if each in suspicion)):
+    for rank, kind in enumerate(dict.fromkeys(kind for kind in touching if kind in suspicion)):
         suspicion[kind] = max(TOUCHED - rank, NEARBY)
     return suspicion
 

@@ -40,8 +40,8 @@ _INHERITED: Final = (
     *("model", "readback", "client-anomalies", "zones", "round-trips", "client-zone", "preload"),
     *CLIENT,  # a stored run has only placeholders for commands
 )
-# The ways of transactions that ``mixed`` stands for, the plainest first.
-_WAYS: Final = {
+# The modes of transactions that ``mixed`` stands for, the plainest first.
+_MODES: Final = {
     "commit": ("two-phase", "async", "one-phase"),
     "read-from": ("leader", "follower", "stale"),
     "locks": ("optimistic", "pessimistic"),
@@ -103,10 +103,10 @@ def _servers_like(description: Any, *, is_ours: bool) -> dict[str, Any]:
 
 
 def simpler_values(options: Mapping[str, Any]) -> list[OptionValue]:
-    """Return the values that would simplify these options: the plainest ways, fewer settings, then other ways."""
-    plainest = {name: ways[0] for name, ways in _WAYS.items()} | _WITHOUT_SETTING
+    """Return the values that would simplify these options: the plainest modes, fewer settings, then other modes."""
+    plainest = {name: modes[0] for name, modes in _MODES.items()} | _WITHOUT_SETTING
     values = [(name, value) for name, value in plainest.items() if options.get(name, value) != value]
-    return values + [(name, way) for name, ways in _WAYS.items() if options.get(name) == MIXED for way in ways[1:]]
+    return values + [(name, mode) for name, modes in _MODES.items() if options.get(name) == MIXED for mode in modes[1:]]
 
 
 def keeps_times(spec: RunSpec) -> bool:
@@ -122,7 +122,7 @@ class VariantScenarios:
         self._options = options
 
     def possible_kinds(self, kinds: Collection[str]) -> list[str]:
-        """Return those kinds of faults that a cluster in Docker can have here. It never has the user's own."""
+        """Return those kinds of faults that a cluster in Docker can have here. That excludes the user's own faults."""
         names = names_of(kind for kind in kinds if not is_own(kind))
         offer = offer_of(self._spec_of(Variant(frozenset(kinds) & _NEED_DISKS)), prepared_for=names)
         available = [name for name in names if not why_unavailable(name, offer.capabilities, offer.nodes)]
@@ -161,4 +161,6 @@ def _schedule_with(kinds: Collection[str], plan: Plan) -> Schedule:
     # Many kinds at their full rate would let no client succeed.
     fewer = thinned(schedule, Streams(spec.seed)("thinned")).faults
     remaining = {fault.kind for fault in fewer}
-    return Schedule.of([*fewer, *(each for each in schedule.faults if each.kind not in remaining)], schedule.limit_ns)
+    return Schedule.of(
+        [*fewer, *(fault for fault in schedule.faults if fault.kind not in remaining)], schedule.limit_ns
+    )

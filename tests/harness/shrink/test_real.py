@@ -96,7 +96,7 @@ def test_the_repeats_of_a_broken_rule_record_and_count_only_that_rule(shrink, fa
 @pytest.mark.parametrize(("words", "below"), [([], "runs"), (["--out", "mine"], "mine")])
 def test_the_removed_folder_of_a_round_does_not_return(shrink, tmp_path, words, below):
     shrink([KeyboardInterrupt()], *words, out=str(tmp_path / "round3-scratch"))
-    assert {each.parent.name for each in tmp_path.glob("*/shrink")} == {below}
+    assert {folder.parent.name for folder in tmp_path.glob("*/shrink")} == {below}
 
 
 def test_three_errors_in_a_row_end_the_search(shrink):

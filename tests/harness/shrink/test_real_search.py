@@ -54,7 +54,7 @@ def reaches_goal(bug):
     search.run()
     assert bug.left_s >= 0
     fresh = search.fresh.get(search.best(), [])
-    return len(search.best().kinds) <= 3 and len(fresh) == 5 and sum(each.failed for each in fresh) >= 3
+    return len(search.best().kinds) <= 3 and len(fresh) == 5 and sum(repeat.failed for repeat in fresh) >= 3
 
 
 @pytest.mark.long
