@@ -1,4 +1,4 @@
-"""Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and that of a drill for the index."""
+"""Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and of a drill for the index."""
 
 from __future__ import annotations
 
@@ -81,18 +81,18 @@ def _search_row(folder: Path) -> IndexRow:
 
 
 def open_anomalies(folder: Path, target: Path) -> list[ListedFinding]:
-    """Return the anomalies that a search has found and not accepted, new ones first. Raises UsageError.
+    """Return the anomalies that a search has found and not accepted, the new ones first. Raises UsageError.
 
-    If ``target`` lies in the folder of one finding of ``fuzz``, return only that one, even if it is accepted.
+    If ``target`` lies in the folder of one finding of ``fuzz``, return only that finding, even if it is accepted.
     """
     findings = read_result(folder).listed() if is_of_fuzz(folder) else _overview(folder).findings
     place = (target if target.is_dir() else target.parent).resolve()
     if place != folder.resolve():
-        return [each for each in findings if Path(each.folder).resolve() == place]
+        return [finding for finding in findings if Path(finding.folder).resolve() == place]
     return [
-        each
-        for each in new_first(findings)
-        if not each.is_accepted and each.status != FAILED and (each.status != UNKNOWN or _has_anomaly(each))
+        finding
+        for finding in new_first(findings)
+        if not finding.is_accepted and finding.status != FAILED and (finding.status != UNKNOWN or _has_anomaly(finding))
     ]
 
 
@@ -103,12 +103,12 @@ def _has_anomaly(listed: ListedFinding) -> bool:
 
 def drafted_entries(findings: list[ListedFinding]) -> str:
     """Return the entries for ``--known`` that accept these findings, each entry once."""
-    entries = (entry.strip() for each in findings for entry in _drafted(each).split("\n\n"))
+    entries = (entry.strip() for finding in findings for entry in _drafted(finding).split("\n\n"))
     return "\n\n".join(dict.fromkeys(filter(None, entries)))
 
 
 def _drafted(listed: ListedFinding) -> str:
-    """Draft from the results of a run if they exist, because a run fails for all its anomalies."""
+    """Draft the entries for one finding. Prefer the results of its run: each anomaly of a run needs an entry."""
     finding = listed.finding
     if listed.folder and (entries := draft_entries(read_results(RunFolder(Path(listed.folder))))):
         return entries

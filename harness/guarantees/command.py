@@ -62,16 +62,19 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
     seed = typed.get("seed", secrets.randbits(32))
     common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed}
-    rows = {each.name: GuaranteeRow(each.name, each.promise, each.attempt, each.broken) for each in chosen.values()}
+    rows = {
+        guarantee.name: GuaranteeRow(guarantee.name, guarantee.promise, guarantee.attempt, guarantee.broken)
+        for guarantee in chosen.values()
+    }
     specs: dict[str, list[RunSpec]] = {}
-    for each in chosen.values():
-        specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
-        rows[each.name].tested = cluster_words(specs[each.name])
-        if reason := _why_unsupported(specs[each.name]) or _why_too_risky(each, typed):
-            specs[each.name] = []
-            rows[each.name].verdict = NOT_TESTED if each.name in named else NOT_APPLICABLE
-            rows[each.name].reason = reason
-        _check_plans(specs[each.name], common)
+    for guarantee in chosen.values():
+        specs[guarantee.name] = list(_specs(guarantee, common, typed.get("max-recovery")))
+        rows[guarantee.name].tested = cluster_words(specs[guarantee.name])
+        if reason := _why_unsupported(specs[guarantee.name]) or _why_too_risky(guarantee, typed):
+            specs[guarantee.name] = []
+            rows[guarantee.name].verdict = NOT_TESTED if guarantee.name in named else NOT_APPLICABLE
+            rows[guarantee.name].reason = reason
+        _check_plans(specs[guarantee.name], common)
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
     specs = {name: [dataclasses.replace(spec, out=str(folder)) for spec in own] for name, own in specs.items()}
     _announce(len(chosen), [found[0] for found in specs.values() if found], seed)
@@ -91,12 +94,12 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
             run_all({f"{name} {at}": spec for name in specs for at, spec in enumerate(specs[name])}, executor, note)
         finally:
             page = folder / REPORT
-            runs = [each.folder for found in outcomes.values() for each in found if each.folder]
+            runs = [outcome.folder for found in outcomes.values() for outcome in found if outcome.folder]
             facts = merged_facts(run_facts(RunFolder(Path(run))) for run in runs) | run_facts(RunFolder(folder))
             options = public_options({name: common[name] for name in common if name not in ("seed", "out", *facts)})
             write_whole(page, render_guarantees(list(rows.values()), seed, options, facts).encode())
             write_whole(folder / "guarantees.json", msgspec.json.encode(list(rows.values())))
-    done = [outcome for each in outcomes.values() for outcome in each]
+    done = [outcome for of_promise in outcomes.values() for outcome in of_promise]
     for entry in known_in(done):
         say(f"warning: {warning}" if (warning := entry.warning()) else f"known: {entry.name}: {entry.words(len(done))}")
     if typed.get("format") == "json":
@@ -115,11 +118,11 @@ def _named(chosen: Mapping[str, Guarantee], typed: Mapping[str, Any]) -> set[str
     """
     named = set(typed.get("only", ()))
     bug = typed.get("bug", "")
-    workloads = {name for each in chosen.values() for name, _ in each.workloads}
+    workloads = {name for guarantee in chosen.values() for name, _ in guarantee.workloads}
     users = {"max-recovery": {"recovery"}} if "max-recovery" in typed else {}
     users |= {"bug": {name for name in workloads if bug in mistakes(name)}} if bug.startswith(APPLICATION) else {}
     for option, own in users.items():
-        found = {each.name for each in chosen.values() if any(name in own for name, _ in each.workloads)}
+        found = {guarantee.name for guarantee in chosen.values() if any(name in own for name, _ in guarantee.workloads)}
         if not found:
             raise UsageError(f"--{option} has no effect on the chosen promises: omit it, or name more in --only")
         named |= found
@@ -160,8 +163,10 @@ def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Pat
 def _choose(typed: Mapping[str, Any]) -> dict[str, Guarantee]:
     names = typed.get("only", ())
     workloads = added_workloads(typed)
-    added = [each for each in DEEP_GUARANTEES if names or any(name in workloads for name, _ in each.workloads)]
-    known = {each.name: each for each in (*GUARANTEES, *added)}
+    added = [
+        guarantee for guarantee in DEEP_GUARANTEES if names or any(name in workloads for name, _ in guarantee.workloads)
+    ]
+    known = {guarantee.name: guarantee for guarantee in (*GUARANTEES, *added)}
     require_names("promise", names, known)
     return {name: known[name] for name in names} or known
 
@@ -177,7 +182,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
     cluster = cluster_in(common)
     bug = str(common.get("bug", ""))
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
-    common = {"time-limit": RUN["time-limit"].read(RUN["time-limit"].default), **common}  # ``all`` would lengthen it
+    common = {"time-limit": RUN["time-limit"].read(RUN["time-limit"].default), **common}  # or ``all`` would lengthen it
     possible = guarantee.nemesis or (None if cluster.simulated else nemeses_where(lambda row: row.in_guarantees))
     for number, (workload, options) in enumerate(guarantee.workloads):
         servers = _enough_stores(guarantee, workload, common) if cluster.new_servers else {}
@@ -201,7 +206,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
 def _why_unsupported(specs: Sequence[RunSpec]) -> str:
     """Return a sentence on why the workloads of a promise cannot run on this cluster; empty if they can."""
     try:
-        for spec in specs:  # ``_specs`` has accepted the user's options, so only those of the promise can be refused
+        for spec in specs:  # ``_specs`` has accepted the user's options, so only the promise's options can be refused
             features_of(spec).refuse(make_workload(spec.workload, spec.workload_options, "check"))
     except UsageError as error:
         return f"{error}."
@@ -210,7 +215,7 @@ def _why_unsupported(specs: Sequence[RunSpec]) -> str:
 
 
 def _why_too_risky(guarantee: Guarantee, typed: Mapping[str, Any]) -> str:
-    """Return why a user's own cluster does not get the test of a promise; empty if it does."""
+    """Return why the test of a promise is too risky for the user's own cluster; empty if the test may run."""
     if not guarantee.risk or cluster_in(typed).owned or guarantee.name in typed.get("only", ()):
         return ""
     return f"{guarantee.risk} To test it on your cluster, give --only {guarantee.name}."
@@ -222,16 +227,16 @@ def _update(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[RunOutco
     ``runs`` is the number of planned runs: the promise holds only when all have ended. The row has the paths of the
     runs relative to ``folder``.
     """
-    row.runs = [str(Path(each.folder).relative_to(folder)) for each in outcomes if each.folder]
-    row.faults = dict(sum((Counter(each.faults) for each in outcomes), Counter()))
-    own = Counter({kind: sum(each.info_errors.get(kind, 0) for each in outcomes) for kind in WORKLOAD_FAULTS})
+    row.runs = [str(Path(outcome.folder).relative_to(folder)) for outcome in outcomes if outcome.folder]
+    row.faults = dict(sum((Counter(outcome.faults) for outcome in outcomes), Counter()))
+    own = Counter({kind: sum(outcome.info_errors.get(kind, 0) for outcome in outcomes) for kind in WORKLOAD_FAULTS})
     verified = Counter(row.faults) + own
     row.fault_words = _in_words(verified)
-    row.assumed = list(dict.fromkeys(phrase for each in outcomes for phrase in each.assumed))
+    row.assumed = list(dict.fromkeys(phrase for outcome in outcomes for phrase in outcome.assumed))
     row.versions = effort_facts(outcomes).get("versions", "")
-    row.known = known_labels([known for each in outcomes for known in each.known])
-    worst = worst_code([each.code for each in outcomes])
-    row.reason = next(each for each in outcomes if each.code == worst).summary
+    row.known = known_labels([known for outcome in outcomes for known in outcome.known])
+    worst = worst_code([outcome.code for outcome in outcomes])
+    row.reason = next(outcome for outcome in outcomes if outcome.code == worst).summary
     if worst != ExitCode.VALID or len(outcomes) == runs:
         row.verdict = {ExitCode.VALID: "holds", ExitCode.ANOMALY: "broken"}.get(worst, "unknown")
     if row.verdict == "holds" and guarantee.faults and not any(verified[kind] for kind in guarantee.faults):

@@ -17,16 +17,16 @@ class Guarantee(msgspec.Struct, frozen=True):
     """A promise that ``quorumquake guarantees`` tests, with the workloads and faults that test it.
 
     Attributes:
-        name: for ``--only``.
-        promise: in the words of a payments team.
+        name: its name in ``--only``.
+        promise: the guarantee, in the words of a payments team.
         attempt: what clients do, with or without faults.
         broken: what would break the promise.
         workloads: the workloads that test it, each with its options.
-        nemesis: the faults; None: all that the cluster can have.
+        nemesis: the faults; None: all faults that the cluster can have.
         stores: how many TiKV stores it needs at least.
-        faults: if it speaks of a fault, the kinds of which one must be verified; also those of ``WORKLOAD_FAULTS``.
+        faults: kinds of faults, also from ``WORKLOAD_FAULTS``. If there are any, a run must verify one of them.
         options: further options of its runs, as fields of ``RunOptions``.
-        risk: what its test can do to a cluster. One that the harness has not started gets it only on request.
+        risk: what its test can do to a cluster. On a user's own cluster, the test runs only if ``--only`` names it.
     """
 
     name: str
@@ -162,7 +162,7 @@ GUARANTEES: Final = (
         risk="A subscriber makes stores of some releases panic, and holds back garbage collection.",
     ),
 )
-# Only a deep run reaches what can break these, so they are tested with ``--deep``, or if ``--only`` names them.
+# Only a deep run reaches what can break these promises, so they need ``--deep``, or their name in ``--only``.
 DEEP_GUARANTEES: Final = (
     Guarantee(
         "deletions",

@@ -1,4 +1,4 @@
-"""Tests each isolation level of an SQL database with plain reads and with predicates, and shows what it gives."""
+"""Tests each isolation level of an SQL database with plain reads and with predicates, and shows what it allows."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
         level_row(claims[level], done, trials[level], is_complete=len(done) == len(WORKLOADS))
         for level, done in runs.items()
     ]
-    codes += [each.code for done in runs.values() for each in done]
+    codes += [level_run.code for done in runs.values() for level_run in done]
     code = worst_code([*codes, *(CODES[row.verdict] for row in rows)])
     survey = Survey(url, server, default_level, seed, int(code), str(folder.report), rows)
     write_whole(folder.path / "isolation.json", msgspec.json.encode(survey))

@@ -1,4 +1,4 @@
-"""The command: finds the driver, starts the cluster, and keeps the cluster's failures apart from the driver's."""
+"""``test-driver``: finds the driver, starts the cluster, and keeps the cluster's failures apart from the driver's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the tests of a driver are written in: requests, the replies that they must get, and keys of their own."""
+"""The building blocks of a driver's tests: send requests, check the replies, and make separate keys for each test."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class ContractTest(NamedTuple):
     Attributes:
         name: its name for the user.
         run: raises a ContractError if the driver fails it.
-        needs: the words of ``can`` that it uses.
+        needs: the capabilities in ``can`` that the test uses.
         is_basic: whether the later tests would only repeat its failure.
     """
 
@@ -54,7 +54,7 @@ class Dialogue:
     """The requests to one process of a driver.
 
     Attributes:
-        link: the pipes.
+        link: the pipes to the driver.
         prefix: begins all keys of the current test.
         client: the client of the next requests.
         greeting: the reply to ``hello``.
@@ -114,12 +114,12 @@ class Dialogue:
         return await self.success(self.post(op, **fields))
 
     def require(self, condition: object, rule: str) -> None:
-        """Blame the latest reply unless the condition holds."""
+        """Raise a ContractError about the latest reply unless the condition holds."""
         if not condition:
             raise ContractError(rule, *self._latest)
 
     def expect(self, rule: str, **fields: Any) -> None:
-        """Blame the latest reply unless it has these fields. An absent field equals an empty one."""
+        """Raise a ContractError unless the latest reply has these fields. An absent field equals an empty field."""
         request, reply = self._latest
         if any((reply.get(name) or None) != (value or None) for name, value in fields.items()):
             raise ContractError(rule, request, reply, fields)

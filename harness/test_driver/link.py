@@ -1,4 +1,4 @@
-"""The pipes to a driver under test. Unlike the driver of a run, it gets any bytes, and is never started again."""
+"""The pipes to a driver under test. Unlike in a run, a test can send any bytes, and the driver never restarts."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class DriverLink:
         self.write(self.frame_of(*requests))
 
     async def reply_to(self, request: Message, if_late: str = IN_TIME) -> Message:
-        """Wait for the reply to a request that was sent. A late one breaks the rule ``if_late``."""
+        """Wait for the reply to a request that was sent. A late reply breaks the rule ``if_late``."""
         while waiting := self._open.get(request["id"]):
             try:
                 async with asyncio.timeout(waiting.deadline_s - time.monotonic()):
@@ -119,7 +119,7 @@ class DriverLink:
             self._output.feed_eof()
 
     async def _receive(self, awaited: Message | None) -> bool:
-        """Read some output, and keep the replies in it. Return False at its end."""
+        """Read some output, and keep the replies in it. Return False at the end of the output."""
         data = await self._output.read(MAX_FRAME)
         for body in self._frames.feed(data):
             for reply in _replies_in(bytes(body), awaited):

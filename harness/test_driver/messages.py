@@ -1,4 +1,4 @@
-"""The format of replies, and messages in the notation of the protocol's page."""
+"""Checks the format of replies, and prints messages in the notation of docs/reference/driver-protocol.md."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorumquake.cluster.tikv.clients.driver.protocol import ERRORS, Reply
 Message = dict[str, Any]
 
 _NUMBERS: Final = ("id", "version", "ts", "start_ts", "commit_ts", "for_update_ts")
-# The types of ``Reply`` in the words of the page.
+# The types of ``Reply`` in the words of that page.
 _TYPES: Final = {
     **dict.fromkeys(_NUMBERS, "an unsigned integer"),
     **dict.fromkeys(("library", "library_version", "error", "message"), "a str"),
@@ -68,9 +68,9 @@ def notation(value: Any, levels: int = _SHOWN_LEVELS) -> str:
         return "..."
     if isinstance(value, dict):
         fields = cast("dict[Any, Any]", value).items()
-        return "{" + _first_items([f"{name}: {notation(each, levels - 1)}" for name, each in fields]) + "}"
+        return "{" + _first_items([f"{name}: {notation(field, levels - 1)}" for name, field in fields]) + "}"
     if isinstance(value, list):
-        return "[" + _first_items([notation(each, levels - 1) for each in cast("list[Any]", value)]) + "]"
+        return "[" + _first_items([notation(element, levels - 1) for element in cast("list[Any]", value)]) + "]"
     return _scalar_notation(value)
 
 

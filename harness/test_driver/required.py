@@ -10,13 +10,13 @@ from quorumquake.harness.test_driver.dialogue import ContractTest, Dialogue, del
 
 COMMITTED: Final = "A transaction reads what was committed before it began, and `nil` for an absent key."
 OWN_WRITES: Final = "A request's `writes` are applied in order, before its operation, and reads see them."
-_LARGE_BYTES: Final = 300_000  # more than a pipe holds, and than a length of 16 bits
+_LARGE_BYTES: Final = 300_000  # more than a pipe holds, and more than a length of 16 bits can express
 _YEAR_2001_MS: Final = 10**12
 
 
 async def _timestamp(talk: Dialogue) -> None:
     latest = 0
-    for _ in range(10):  # several in one millisecond differ only in the bits that a float loses
+    for _ in range(10):  # timestamps of one millisecond differ only in the bits that a float loses
         ts = await talk.timestamp()
         talk.require(ts >> 18 > _YEAR_2001_MS, "`ts` is PD's whole timestamp: `physical << 18 | logical`.")
         talk.require(ts > latest, f"Each timestamp is new, and keeps all 64 bits. The one before was {latest}.")
@@ -96,7 +96,9 @@ async def _conflict(talk: Dialogue) -> None:
 
 
 async def _binary_keys(talk: Dialogue) -> None:
-    stored = {talk.prefix + each: each for each in (b"\x00", b"\x00\x00", b"\xff", b"\xfe", b"\r\n\x1a", b"\xc3\x28")}
+    stored = {
+        talk.prefix + suffix: suffix for suffix in (b"\x00", b"\x00\x00", b"\xff", b"\xfe", b"\r\n\x1a", b"\xc3\x28")
+    }
     await talk.commit(*(put(key, value) for key, value in stored.items()))
     for op in ("get", "batch-get"):
         await talk.expect_stored("Keys and values are any bytes, not text.", {**stored}, op)

@@ -7,7 +7,7 @@ from typing import Final
 from quorumquake.harness.test_driver.dialogue import ContractTest, Dialogue
 
 _SHORT_MS: Final = 300
-_WAITING: Final = 40  # requests; one after the other, they would take much longer than a reply may be late
+_WAITING: Final = 40  # requests; a driver that serves them one by one misses their deadlines by far
 
 
 async def _time_limit(talk: Dialogue) -> None:

@@ -19,7 +19,7 @@ class GuaranteeRow(msgspec.Struct):
     """A promise and what the tests have shown.
 
     Attributes:
-        name: for ``--only``.
+        name: its name in ``--only``.
         attempt: what clients did, besides the faults.
         broken: what would break the promise.
         verdict: ``holds``, ``broken``, ``unknown``, ``not tested``, ``not applicable`` or ``testing``.
@@ -29,7 +29,7 @@ class GuaranteeRow(msgspec.Struct):
         known: the bug reports that explain accepted anomalies.
         fault_words: the faults in words, with those that the workload caused itself; empty if there were none.
         assumed: what the valid runs assume or leave unchecked.
-        tested: the cluster, in words. ``versions`` has those that real servers have reported.
+        tested: the cluster, in words. ``versions`` has the versions that real servers have reported.
     """
 
     name: str

@@ -65,7 +65,12 @@ def render_guarantees(
 ) -> str:
     """Return the table as an HTML page. ``options`` are those that the user chose; for ``facts`` see ``run_facts``."""
     verdicts = {row.verdict for row in rows} - {NOT_APPLICABLE}
-    code = ExitCode.ANOMALY if "broken" in verdicts else ExitCode.VALID if verdicts == {"holds"} else ExitCode.UNKNOWN
+    if "broken" in verdicts:
+        code = ExitCode.ANOMALY
+    elif verdicts == {"holds"}:
+        code = ExitCode.VALID
+    else:
+        code = ExitCode.UNKNOWN
     return render_page("guarantees/page", headline(rows), code, rows=rows, seed=seed, options=options, facts=facts)
 
 

@@ -96,7 +96,7 @@ def _row(claim: LevelClaim, name: str, trials: Sequence[PredicateTrial]) -> Pred
 
 
 class LevelRun(NamedTuple):
-    """A run: its folder below that of the page, why it is not valid, and its results for the strongest model."""
+    """A run: its folder relative to the page, why it is not valid, and its results for the strongest model."""
 
     folder: str
     code: ExitCode
@@ -114,7 +114,7 @@ class Example(msgspec.Struct):
         permitted: whether the level permits it.
         example: what happened, with the transactions numbered from 1.
         explanation: the checker's whole explanation, with the indices in the history.
-        run: the run folder, relative to that of the page.
+        run: the run folder, relative to the folder of the page.
     """
 
     name: str
@@ -131,15 +131,15 @@ class LevelRow(msgspec.Struct):
     Attributes:
         promise: what the documentation promises.
         claim: the model that the runs had to satisfy.
-        sources: of both.
+        sources: the sources for ``promise`` and ``claim``.
         verdict: ``held``, ``broken`` or ``unknown``.
         reason: why the claim did not hold.
-        transactions: how many committed.
+        transactions: how many transactions committed.
         held: the strongest models that held in all runs and trials.
         models: the verdict on each model.
-        anomalies: an example of each.
-        runs: the run folders, relative to that of the page.
-        assumed: no source has the claim for this product, so its breach is unknown.
+        anomalies: an example of each anomaly.
+        runs: the run folders, relative to the folder of the page.
+        assumed: whether no source states the claim for this product. A breach then makes the verdict unknown.
         predicates: what became of each anomaly on predicates.
     """
 
@@ -186,7 +186,7 @@ def level_row(
         }
     )
     anomalies = _examples(runs, claim.model, weakest_broken(models))
-    reasons = [run.reason for run in runs if run.code == code != ExitCode.INTERRUPTED]
+    reasons = [run.reason for run in runs if run.code == code and code != ExitCode.INTERRUPTED]
     predicates = predicate_rows(claim, trials)
     models = closed(models | {_RULES_OUT[row.name]: False for row in predicates if row.result == FOUND})
     if (breaches := [row.heading.lower() for row in predicates if row.is_breach]) and code != ExitCode.ANOMALY:
@@ -223,7 +223,7 @@ def _examples(runs: Sequence[LevelRun], claim: str, boundary: Sequence[str]) -> 
     models in ``boundary``.
     """
     found = [(anomaly, run.folder) for run in runs for anomaly in run.results.anomalies()]
-    found.sort(key=lambda each: (claim not in each[0].rules_out, len(each[0].ops), len(in_short(each[0]))))
+    found.sort(key=lambda pair: (claim not in pair[0].rules_out, len(pair[0].ops), len(in_short(pair[0]))))
     examples: dict[str, Example] = {}
     for anomaly, folder in found:
         name = anomaly.name

@@ -25,7 +25,7 @@ _CAVEAT: Final = "A longer test may find rarer anomalies."
 
 def _headline(survey: Survey) -> tuple[str, ExitCode]:
     """Return a line about the worst verdict, and the exit code of this verdict."""
-    untested = [each.result == NOT_TESTED for row in survey.levels for each in row.predicates]
+    untested = [predicate.result == NOT_TESTED for row in survey.levels for predicate in row.predicates]
     gap = ""
     if any(untested):
         gap = "; predicates were not tested" if all(untested) else "; predicates were not fully tested"
@@ -46,7 +46,9 @@ def held_words(row: LevelRow) -> str:
 
 def standing(level: LevelRow, *, permitted: bool) -> str:
     """Rate an anomaly at a level: ``permitted``, ``FORBIDDEN``, or ``unexpected`` if the claim is only assumed."""
-    return "permitted" if permitted else "unexpected" if level.assumed else "FORBIDDEN"
+    if permitted:
+        return "permitted"
+    return "unexpected" if level.assumed else "FORBIDDEN"
 
 
 def predicate_words(level: LevelRow, row: PredicateRow) -> str:
@@ -57,7 +59,9 @@ def predicate_words(level: LevelRow, row: PredicateRow) -> str:
 
 
 def _why_untested(survey: Survey) -> list[str]:
-    return list(dict.fromkeys(each.reason for row in survey.levels for each in row.predicates if each.reason))
+    return list(
+        dict.fromkeys(predicate.reason for row in survey.levels for predicate in row.predicates if predicate.reason)
+    )
 
 
 def survey_text(survey: Survey) -> str:
@@ -70,8 +74,8 @@ def survey_text(survey: Survey) -> str:
         page.entry("result", held_words(row))
         if row.reason:
             page.entry(row.verdict, row.reason)
-        for each in (*row.anomalies, *(each for each in row.predicates if each.result == FOUND)):
-            page.entry(standing(row, permitted=each.permitted), f"{each.heading}: {each.example}")
+        for shown in (*row.anomalies, *(predicate for predicate in row.predicates if predicate.result == FOUND)):
+            page.entry(standing(row, permitted=shown.permitted), f"{shown.heading}: {shown.example}")
     page.blank()
     page.add(f"{'level':<18}{'promise':<9}{'transactions':>12}  strongest models that held", style="dim")
     for row in survey.levels:
@@ -92,15 +96,15 @@ def survey_text(survey: Survey) -> str:
 def _add_predicates(page: Page, survey: Survey) -> None:
     page.add(f"{'level':<18}{'anomaly on predicates':<28}result", style="dim")
     for row in survey.levels:
-        for number, each in enumerate(row.predicates):
-            text = f"{each.heading.lower() + f' ({each.name})':<28}{predicate_words(row, each)}"
+        for number, predicate in enumerate(row.predicates):
+            text = f"{predicate.heading.lower() + f' ({predicate.name})':<28}{predicate_words(row, predicate)}"
             page.add(f"{'' if number else row.level:<18}{text}")
     for reason in _why_untested(survey):
         page.entry(NOT_TESTED, reason)
 
 
 def render_survey(survey: Survey, facts: Mapping[str, str]) -> str:
-    """Return the HTML page; ``facts`` are for its header, see ``reports.run_facts``."""
+    """Return the HTML page; ``facts`` are for its header, see ``reports/words/run_facts.py``."""
     title, code = _headline(survey)
     words = {"caveat": _CAVEAT, "held_words": held_words, "predicate_words": predicate_words, "standing": standing}
     return render_page(

@@ -33,12 +33,12 @@ class ContractResult(msgspec.Struct):
     """What the tests of a driver found.
 
     Attributes:
-        library: its name and version, as the driver reports them.
+        library: the name and version of the client library, as the driver reports them.
         can: the capabilities that the driver claims.
         not_claimed: the other capabilities of the protocol.
         prefix: begins each key that was read or written.
         passed: the names of the tests that passed.
-        failed: those that failed.
+        failed: the tests that failed.
         left_out: the reason for each test or claimed capability that was not tried.
         failure: why the cluster ended the tests early.
         exit_code: the exit code of the command.
@@ -58,5 +58,5 @@ class ContractResult(msgspec.Struct):
 
     def conclude(self) -> None:
         """Set the exit code."""
-        codes = [ExitCode.ANOMALY if each.proven else ExitCode.UNKNOWN for each in self.failed]
+        codes = [ExitCode.ANOMALY if test.proven else ExitCode.UNKNOWN for test in self.failed]
         self.exit_code = worst_code([*codes, ExitCode.ENVIRONMENT if self.failure else ExitCode.VALID])

@@ -12,13 +12,13 @@ def contract_text(result: ContractResult) -> str:
     """Return the verdict, each broken rule, and what was tested."""
     page = Page()
     page.verdict(_contract_headline(result), result.exit_code)
-    for each in result.failed:
+    for failed in result.failed:
         page.blank()
-        page.add(f"{each.test}: {each.rule}", style="bold")
-        for name, text in (("sent", each.sent), ("got", each.got), ("expected", each.expected)):
+        page.add(f"{failed.test}: {failed.rule}", style="bold")
+        for name, text in (("sent", failed.sent), ("got", failed.got), ("expected", failed.expected)):
             if text:
                 page.entry(f"  {name}", text)
-        for number, line in enumerate(each.last_lines):
+        for number, line in enumerate(failed.last_lines):
             page.entry("" if number else "  stderr", line.expandtabs(2))
     page.blank()
     if result.tested:

@@ -42,7 +42,7 @@ def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
 
 
 def cluster_facts(typed: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the versions and commits that PD reports of the same cluster, as a run records them."""
+    """Return the versions and commits that PD reports for the cluster of the options, as a run records them."""
 
     async def ask() -> dict[str, Any]:
         api = ScopedPdApi(parse_pd_url(typed["cluster"]), _access_of(typed), HostsFile())

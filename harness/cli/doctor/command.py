@@ -61,7 +61,9 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
         findings = [finding for finding in findings if not finding.subject.startswith(_MECHANISM_PREFIX)]
         width = max(len(finding.subject) for finding in findings)
         for finding in findings:
-            mark = "WRONG" if finding.state == "wrong" else "note" if isinstance(finding, Note) else finding.state
+            mark = "note" if isinstance(finding, Note) else finding.state
+            if finding.state == "wrong":
+                mark = "WRONG"
             show(f"{mark:<7}  {finding.subject:<{width}}  {finding.text}")
     return ExitCode.ENVIRONMENT if any(finding.state == "wrong" for finding in findings) else ExitCode.VALID
 
@@ -92,7 +94,8 @@ def _cluster(typed: dict[str, Any]) -> Iterator[Diagnosis]:
 
         works, text = try_cluster(typed)
         yield Diagnosis("cluster", "ok" if works else "wrong", text)
-        yield from bugs_of_cluster(cluster_facts(typed)) if works else ()
+        if works:
+            yield from bugs_of_cluster(cluster_facts(typed))
     elif names := [name for name in ACCESS if name in typed]:
         raise UsageError(f"--{names[0]} needs {PD}")
 
@@ -157,7 +160,7 @@ def _release(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
 
 def _image_of(option: str, typed: Mapping[str, Any]) -> str:
     """Return the image, with its tag, that a run would take for ``pd-image`` or ``kv-image``."""
-    return ":".join(typed.get(each, SERVERS[each].default) for each in (option, "version"))
+    return ":".join(typed.get(name, SERVERS[name].default) for name in (option, "version"))
 
 
 def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iterator[Diagnosis]:
@@ -245,7 +248,7 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
 def _nemeses(mechanisms: Mapping[str, Capability]) -> Iterator[Diagnosis]:
     """Yield for each name of ``--nemesis`` whether it works in Docker, given the available ways to inject faults.
 
-    Nemeses that act only on the clients are left out.
+    The result omits the nemeses that act only on the clients.
     """
     from quorumquake.cluster.api import FAULT_ABILITIES, INJECTIONS  # noqa: PLC0415
     from quorumquake.nemesis.registry import NEMESES, select, why_unavailable  # noqa: PLC0415

@@ -21,13 +21,13 @@ from quorumquake.reports.words.release_bugs import KNOWN_BUGS, build_in, describ
 
 
 def bugs_of_cluster(facts: Mapping[str, Any]) -> Iterator[Diagnosis]:
-    """Yield the line on a cluster, unless PD has not said its version."""
+    """Yield the line on the known bugs of a running cluster, if PD has reported its version."""
     if builds := described_builds(facts):
         yield Note(KNOWN_BUGS, "ok", named_bugs_line(builds))
 
 
 def bugs_of_images(images: Mapping[Server, str]) -> Diagnosis:
-    """Return the line on these images. One that the engine lacks, or cannot run, counts by its tag."""
+    """Return the line on the known bugs of these images. If the engine cannot run an image, its tag is the version."""
     reported = dict.fromkeys(images, ProgramVersion())
     with contextlib.suppress(EnvironmentFailure), contextlib.closing(Engine()) as engine:
         for component, image in images.items():
@@ -36,7 +36,9 @@ def bugs_of_images(images: Mapping[Server, str]) -> Diagnosis:
                     command = [PROGRAMS[component.lower()], "-V"]
                     output = asyncio.run(run_once(engine, new_name(), image, command))
                     reported[component] = ProgramVersion.parse(output)
-    return Note(KNOWN_BUGS, "ok", named_bugs_line([_build_in(each, images[each], reported[each]) for each in images]))
+    return Note(
+        KNOWN_BUGS, "ok", named_bugs_line([_build_in(server, images[server], reported[server]) for server in images])
+    )
 
 
 def _build_in(component: Server, image: str, reported: ProgramVersion) -> Build:

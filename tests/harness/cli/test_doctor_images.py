@@ -76,7 +76,10 @@ def local_engine(engine, monkeypatch):
 def examine(capsys):
     def run(*words):
         assert invoke(["doctor", "--format", "json", *words]) == ExitCode.VALID
-        return {each["subject"]: (each["state"], each["text"]) for each in json.loads(capsys.readouterr().out)}
+        return {
+            diagnosis["subject"]: (diagnosis["state"], diagnosis["text"])
+            for diagnosis in json.loads(capsys.readouterr().out)
+        }
 
     return run
 

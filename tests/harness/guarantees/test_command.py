@@ -213,7 +213,7 @@ def test_a_promise_says_what_its_runs_left_unchecked(ended):
 
 
 def test_promises_name_existing_faults():
-    assert {kind for each in GUARANTEES for kind in each.faults} <= {*FAULTS, *WORKLOAD_FAULTS}
+    assert {kind for guarantee in GUARANTEES for kind in guarantee.faults} <= {*FAULTS, *WORKLOAD_FAULTS}
 
 
 def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):

@@ -58,7 +58,7 @@ def run_all(command, **excluded):
 
 @pytest.mark.long
 def test_a_sound_driver_passes_all_tests_and_sees_only_keys_with_the_prefix():
-    keys = '[*request.get("keys", []), *(each["key"] for each in request.get("writes", []))]'
+    keys = '[*request.get("keys", []), *(write["key"] for write in request.get("writes", []))]'
     bounds = '[request[name] for name in ("start", "end") if "scan" in request["op"]]'
     result = run_all(
         driver(ANSWER, f'assert all(key.startswith(b"qq/driver/") for key in {keys} + {bounds}); {ANSWER}')
@@ -133,7 +133,7 @@ def test_a_planted_fault_is_reported_with_its_rule(fault, monkeypatch):
     if fault in HANGS:
         monkeypatch.setattr(link, "GRACE_S", 0.05)
     result = run_one(name, driver(right, wrong))
-    assert ([each.test for each in result.failed], result.exit_code) == ([name], ExitCode.ANOMALY)
+    assert ([failed.test for failed in result.failed], result.exit_code) == ([name], ExitCode.ANOMALY)
     assert words in " ".join(contract_text(result).split())
 
 

@@ -58,9 +58,14 @@ def test_the_page_shows_the_reasons_in_the_table(rows):
 def test_the_headline_names_a_broken_promise_and_claims_no_more_than_was_tested(verdicts, expected):
     rows = [
         GuaranteeRow(
-            "", f"Promise {at}.", "", "", each.replace("calm", "holds"), faults={"kill": 1} if each == "holds" else {}
+            "",
+            f"Promise {at}.",
+            "",
+            "",
+            verdict.replace("calm", "holds"),
+            faults={"kill": 1} if verdict == "holds" else {},
         )
-        for at, each in enumerate(verdicts)
+        for at, verdict in enumerate(verdicts)
     ]
     assert headline(rows) == expected
     assert f"<h1>{expected}</h1>" in render_guarantees(rows, 1, {}, {})
