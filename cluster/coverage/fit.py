@@ -26,7 +26,7 @@ class Fit(NamedTuple):
     wrong: list[int]
 
 
-def fit_of(file: ChangedFile, instances: Collection[Instance], rust: tuple[int, int]) -> Fit:
+def fit_of(file: ChangedFile, instances: Collection[Instance], rust: tuple[int, ...]) -> Fit:
     """Compare the instances of a source file with the new side of a diff. ``rust`` is the version of the compiler."""
     starts = {(min(each.regions), each.symbol) for each in instances}
     spans = {span for each in instances for span in each.regions}

@@ -49,6 +49,8 @@ class Format:
     def upgrade(self, content: Content) -> Content:
         """Apply the steps that the content needs, in place, and return it."""
         number = content.get("schema_version", 1)
+        if not isinstance(number, int):
+            return content  # of no format that we know; the validation that follows names the field
         for step in self.steps:
             if number <= step.number and step.unless not in content:
                 step.apply(content)

@@ -46,7 +46,7 @@ def test_a_lock_file_satisfies_the_project(lock, required):
 def test_the_lowest_versions_are_the_bounds():
     lowest = versions("lowest.txt")
     for each in REQUIRED:
-        [bound] = each.specifier
+        [bound] = [bound for bound in each.specifier if bound.operator != "<"]
         assert lowest[canonicalize_name(each.name)] == Version(bound.version), each
 
 
