@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.drill.folder import runs_in, write_drill
 from quorumquake.harness.drill.limits import DrillLimit
@@ -67,6 +68,13 @@ class PlannedDrill:
         self.first = self.parts[0]
         self._of_files = settings_in_files(self.first)
         self._folder = Path()
+
+    def runs_by_repeat(self) -> list[dict[str, RunSpec]]:
+        """Return the runs of each repeat, by their names."""
+        repeats: dict[int, dict[str, RunSpec]] = {}
+        for name, spec in self.specs.items():
+            repeats.setdefault(spec.seed, {})[name] = spec
+        return list(repeats.values())
 
     def open_folder(self) -> Path:
         """Create the folder of the drill with its plan, point ``latest`` to it, and let the runs record into it."""

@@ -155,7 +155,7 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
 
 def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDrill]) -> list[dict[str, RunSpec]]:
     """Return the runs of each repetition: the runs of one seed, and one repeat of each drill."""
-    of_drills = ([{name: spec} for name, spec in drill.specs.items()] for drill in drills)
+    of_drills = (drill.runs_by_repeat() for drill in drills)
     together = itertools.zip_longest(of_seeds, *of_drills, fillvalue={})
     return [{name: spec for specs in repetition for name, spec in specs.items()} for repetition in together]
 
@@ -173,7 +173,7 @@ def _announce(
     if of_seeds:
         say(_announcement(path, list(of_seeds[0].values()), len(of_seeds)))
     for drill in drills:
-        say(f"{path} has a drill with {count(len(drill.specs), 'repeat')}: {tested_words([drill.first])}")
+        say(f"{path} has a drill with {count(drill.repeats, 'repeat')}: {tested_words([drill.first])}")
     if lockstep:
         say(lockstep.announcement)
 

@@ -12,7 +12,7 @@ from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.drill import command
 from quorumquake.harness.drill.plan import PlannedDrill
-from quorumquake.harness.gate.command import _drills, read_gate, run_gate
+from quorumquake.harness.gate.command import _announce, _drills, _rounds, read_gate, run_gate
 from quorumquake.harness.records.drill.table import Service, Table
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -88,6 +88,19 @@ def test_a_gate_has_a_drill_for_each_version_and_one_for_the_upgrade(tmp_path):
     ]
     runs = [(spec.seed, spec.deep, spec.docker.tick_ms) for spec in drills[0].specs.values()]
     assert runs == [(4, False, 500), (5, False, 500)]
+
+
+def test_a_repeat_with_a_disaster_is_one_repetition_of_a_gate(tmp_path, capsys):
+    (tmp_path / "gate.toml").write_text("""
+        options = { cluster = "docker" }
+        drill = { only = ["store-dies", "majority-lost"], repeat = 2 }
+    """)
+    with without_engine(lambda _: None):
+        drills = _drills(read_gate(tmp_path / "gate.toml"), 4, {})
+    repetitions = [[(spec.seed, *spec.drill) for spec in specs.values()] for specs in _rounds([], drills)]
+    assert repetitions == [[(seed, "store-dies"), (seed, "majority-lost")] for seed in (4, 5)]
+    _announce(tmp_path, [], drills, None)
+    assert "2 repeats" in " ".join("".join(capsys.readouterr()).split())
 
 
 def test_repeats_that_an_interruption_prevented_are_no_runs_and_no_pass(tmp_path, monkeypatch):
