@@ -434,7 +434,7 @@ _OF_CLUSTER: Final = {
         "A replica was in a zone that the placement rules forbid."),
 }  # fmt: skip
 
-_OF_PROGRESS: Final = {
+_OF_STALLS: Final = {
     "stalled-region": Description("progress", "Stalled region",
         "A region did not serve within the bound, although its majority was healthy and connected.", timed=True),
     "stalled-key": Description("progress", "Stalled key",
@@ -474,7 +474,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Stored data": _OF_DATA,
     "The change feed": _OF_FEED,
     "TiKV's backups": _OF_BACKUPS,
-    "Stalls and replicas": _OF_PROGRESS,
+    "Stalls and replicas": _OF_STALLS,
     "Programs of fuzz": _OF_PROGRAMS,
     "Libraries behind a driver": _OF_DRIVERS,
     "The cluster": _OF_CLUSTER,

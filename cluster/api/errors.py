@@ -95,7 +95,7 @@ class LostValue(StoreError):
 
 
 class DamagedValue(StoreError):
-    """A value has the wrong padding, see ``harness.features.deep.padding``."""
+    """A value has the wrong padding, see ``harness.deep.padding``."""
 
     definite = True
     word = "damaged-value"

@@ -70,7 +70,7 @@ class SimNetwork:
         latency: the latencies of all links are this multiple of ``LATENCY_NS``.
         leading: how many members of each Raft group consider themselves leader.
         reached: how often the cluster has reached each of ``cluster.sim.states.STATES``.
-        counts: the rows of ``harness.core.reach`` that the stores count.
+        counts: the rows of ``harness.records.reach`` that the stores count.
         deadlocks: the detector that all clients ask.
         pruned_ts: snapshots below this timestamp may lack versions, see ``pruning``.
         kept_ts: the next round of pruning stays below this timestamp; None: no subscriber has asked for that.

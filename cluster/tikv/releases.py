@@ -83,7 +83,7 @@ FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = {
     "resolved_ts_after_handle_change_log": ((8, 5, 6),),
     "region_apply_snap_before_write": ((9, 0, 0),),
 }
-# The gauges of ``holdings.py`` that came after ``OLDEST``.
+# The gauges of ``leaks.py`` that came after ``OLDEST``.
 GAUGES_SINCE: Final[Mapping[str, Firsts]] = {"tikv_cdc_grpc_connection_count": ((9, 0, 0),)}
 # The executors of the coprocessor that came after ``OLDEST``. Pages are of 5.4, and batched tasks of 6.5.
 INDEX_LOOKUP: Final = "IndexLookUp"

@@ -30,7 +30,7 @@ DUE: Final = "due"  # in the value of an operation that comes at a fixed rate: i
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
 OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
 CLIENT_SAID: Final = "client_said"  # in ``ext``: the library and the error by which it denied a commit that may show
-CLIENT_MISTAKES: Final = "client_mistakes"  # in ``ext``: what a driver did wrong; see ``harness.core.mistakes``
+CLIENT_MISTAKES: Final = "client_mistakes"  # in ``ext``: what a driver did wrong; see ``harness.records.library``
 COMMIT_DEADLINE_US: Final = "commit_deadline_us"  # in ``ext``: the deadline that ended a commit
 ATTEMPTS: Final = "attempts"  # in ``ext`` of a raw write: for each key, how many requests may have written it
 REQUEST_FAULTS: Final = "request_faults"  # in ``ext``: what was done to its requests; see ``cluster.api.requests``
@@ -51,8 +51,8 @@ STORM: Final = "storm"  # the workload, and the operation of the nemesis that ru
 # What the nemesis does for workloads after that.
 LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
-COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.features.deep.safe_point``
-COLD_KEYS: Final = "cold-keys"  # a step during a deep run; see ``harness.features.deep.cold_keys``
+COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.deep.safe_point``
+COLD_KEYS: Final = "cold-keys"  # a step during a deep run; see ``harness.deep.cold_keys``
 SETTLE: Final = "settle"  # the wait for regions and locks at the end; see ``harness.features.settling``
 REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT, SETTLE)
 

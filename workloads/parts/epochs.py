@@ -13,7 +13,7 @@ class InEpochs(TxnWorkload):
 
     Each epoch has an object of its own; the clients of the first one serve all.
 
-    ``checkers.store.old_data`` must know the kind of its histories.
+    ``checkers.epochs.old_data`` must know the kind of its histories.
     """
 
     @property

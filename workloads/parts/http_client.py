@@ -37,7 +37,7 @@ class HttpClient:
         connection: the connection to the service.
         service: how to use it.
         pending: gets the values of accepted transfers whose outcome is not known, by their keys.
-        trace_seed: see ``harness.core.traces``; empty: requests get no ``traceparent``.
+        trace_seed: see ``harness.records.traces``; empty: requests get no ``traceparent``.
         secrets: the credentials in the mapping, which no message may quote from an answer.
     """
 
