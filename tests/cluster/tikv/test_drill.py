@@ -45,7 +45,7 @@ def test_pd_is_asked_only_for_the_range_of_the_keys(monkeypatch):
         return {"/pd/api/v1/stores": STORES}.get(request.url.path)
 
     rest = ("kv2", ("kv1", "kv2"), ("kv1",))
-    found = asked(monkeypatch, answer, lambda each: each.regions())
+    found = asked(monkeypatch, answer, lambda lookout: lookout.regions())
     assert found == [SeenRegion(7, range(2), *rest), SeenRegion(9, range(2, 3), *rest)]
 
 
@@ -58,13 +58,18 @@ def test_only_a_majority_names_pds_leader(monkeypatch, views, leader):
         view = views[int(request.url.host[-1]) - 1]
         return None if view is None else {"client_urls": view and [f"http://{view}:1"]}
 
-    assert asked(monkeypatch, answer, lambda each: each.pd_leader()) == leader
+    assert asked(monkeypatch, answer, lambda lookout: lookout.pd_leader()) == leader
 
 
 @pytest.mark.parametrize("content", [None, [], {"stores": 3, "regions": 3}, "text"])
 def test_no_answer_and_a_strange_one_are_unknown(monkeypatch, content):
-    async def everything(each):
-        return [await each.regions(), await each.stores(), await each.count_regions(), (await each.timers())[1]]
+    async def everything(lookout):
+        return [
+            await lookout.regions(),
+            await lookout.stores(),
+            await lookout.count_regions(),
+            (await lookout.timers())[1],
+        ]
 
     assert asked(monkeypatch, lambda _: content, everything) == [None, None, None, {}]
 
@@ -75,7 +80,7 @@ def test_the_timers_are_those_of_the_running_stores(monkeypatch):
             return {"raftstore": {"raft-base-tick-interval": {"kv1": "2s", "kv2": "500ms"}[request.url.host]}}
         return {"/pd/api/v1/stores": STORES, "/pd/api/v1/config": {"lease": 7}}.get(request.url.path)
 
-    timers, settings = asked(monkeypatch, answer, lambda each: each.timers())
+    timers, settings = asked(monkeypatch, answer, lambda lookout: lookout.timers())
     assert timers.election_ms == 40_000
     assert settings == {"raftstore.raft-base-tick-interval": "2s or 500ms", "pd.lease": "7"}
 
@@ -94,10 +99,10 @@ def test_a_readmission_keeps_the_settings_of_the_scheduler(monkeypatch):
         pages = {"/pd/api/v1/stores": STORES, f"{EVICTOR}/list": schedulers.get("evict-slow-store-scheduler")}
         return pages.get(path, list(schedulers))
 
-    async def readmit(each):
-        before = await each.stores()
-        await each.readmit()
-        return before.evicted, before.slow_scores, (await each.stores()).evicted
+    async def readmit(lookout):
+        before = await lookout.stores()
+        await lookout.readmit()
+        return before.evicted, before.slow_scores, (await lookout.stores()).evicted
 
     monkeypatch.setattr(drill, "_CLEAN_UP_S", 0)
     assert asked(monkeypatch, answer, readmit) == (("kv2",), {"kv1": 1, "kv2": 2}, ())
@@ -114,4 +119,4 @@ def test_an_eviction_is_seen_although_the_page_of_the_scheduler_omits_it(monkeyp
         pages = {"/pd/api/v1/stores": STORES, "/pd/api/v1/cluster": {"id": 7}, f"{EVICTOR}/list": page}
         return pages.get(request.url.path)
 
-    assert asked(monkeypatch, answer, lambda each: each.stores()).evicted == ("kv2",)
+    assert asked(monkeypatch, answer, lambda lookout: lookout.stores()).evicted == ("kv2",)

@@ -129,7 +129,7 @@ def test_ranges_wait_for_a_busy_engine_and_for_an_old_snapshot(read, files, olde
 def test_only_files_that_tikv_must_collect_count(read, tmp_path, name, age_s, is_obsolete):
     (tmp_path / name).touch()
     os.utime(tmp_path / name, (0, time.time() - age_s))
-    assert [each for names in read().named.values() for each in names] == [Path(name).name] * is_obsolete
+    assert [name for names in read().named.values() for name in names] == [Path(name).name] * is_obsolete
 
 
 def test_the_bounds_follow_the_settings():

@@ -90,7 +90,7 @@ def test_only_our_own_pd_stops_balancing(monkeypatch, is_ours, orders):
 
     answer_http(monkeypatch, answer)
     with_replies([], TikvProbes.cancel_orders, CLUSTER._replace(is_ours=is_ours))
-    assert [each.url.path.partition("/schedulers/")[2] for each in sent if each.method != "GET"] == orders
+    assert [request.url.path.partition("/schedulers/")[2] for request in sent if request.method != "GET"] == orders
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ def pods_of(name, label, operator=1):
 
 def cluster_among(pods, name):
     async def find(_, _kind, labelSelector):  # noqa: N803
-        wanted = {tuple(each.split("=")) for each in labelSelector.split(",")}
+        wanted = {tuple(term.split("=")) for term in labelSelector.split(",")}
         return [pod for pod in pods if wanted <= pod["metadata"]["labels"].items()]
 
     with pytest.MonkeyPatch.context() as patch:

@@ -53,8 +53,8 @@ def test_only_the_results_of_an_earlier_release_are_searched(tmp_path, is_older)
     folder = RunFolder(tmp_path)
     write(folder.results, Results(verdicts=[Verdict("any", False, anomalies)], known=[known]), is_older=is_older)
     results = read_results(folder)
-    expected = [each if is_older else Facts() for each in SENTENCES.values()]
-    assert [each.about for each in (*results.anomalies(), *results.accepted())] == [*expected, expected[0]]
+    expected = [facts if is_older else Facts() for facts in SENTENCES.values()]
+    assert [anomaly.about for anomaly in (*results.anomalies(), *results.accepted())] == [*expected, expected[0]]
 
 
 @pytest.mark.parametrize("is_older", [True, False])

@@ -48,5 +48,5 @@ if __name__ == "__main__":
     os.write(2, b"started\n")
     while length := sys.stdin.buffer.read(4):
         requests = msgpack.decode(sys.stdin.buffer.read(int.from_bytes(length)))
-        sys.stdout.buffer.write(b"".join(answer(each) for each in requests if "id" in each))
+        sys.stdout.buffer.write(b"".join(answer(request) for request in requests if "id" in request))
         sys.stdout.flush()

@@ -56,7 +56,7 @@ def test_the_pinned_driver_is_built_once_from_its_lock_file(only_tools, tmp_path
     assert "--locked" in program.read_text().split()
     (tmp_path / cargo).unlink()
     assert (build.build_program(said.append), len(said)) == (program, 1)
-    assert [each.state for each in clients._client_rust()] == ["ok"]
+    assert [diagnosis.state for diagnosis in clients._client_rust()] == ["ok"]
 
 
 @pytest.mark.parametrize(
@@ -77,8 +77,8 @@ def test_doctor_names_the_missing_tool(only_tools, version, tools, reason):
 
 def test_the_lock_file_has_the_pinned_crate_and_names_only_crates_io():
     crates = tomllib.loads((build.SOURCES / "Cargo.lock").read_text())["package"]
-    assert [each["version"] for each in crates if each["name"] == "tikv-client"] == [build.client_version()]
-    assert {each.get("source") for each in crates} == {None, "registry+https://github.com/rust-lang/crates.io-index"}
+    assert [crate["version"] for crate in crates if crate["name"] == "tikv-client"] == [build.client_version()]
+    assert {crate.get("source") for crate in crates} == {None, "registry+https://github.com/rust-lang/crates.io-index"}
 
 
 def tiny_rust(folder: Path, monkeypatch):
@@ -130,7 +130,10 @@ def test_the_real_compiler_follows_a_checkout_and_writes_nothing_there(tmp_path,
     first.with_name("of-an-ended-run").touch()
     second = builder.build_against(checkout)
     assert set(first.parent.iterdir()) == {first, second}
-    assert [subprocess.check_output([each], stderr=subprocess.STDOUT) for each in (first, second)] == [b"41", b"42"]
+    assert [subprocess.check_output([program], stderr=subprocess.STDOUT) for program in (first, second)] == [
+        b"41",
+        b"42",
+    ]
 
     source.write_text(source.read_text().replace("ANSWER", "RENAMED"))
     with pytest.raises(EnvironmentFailure, match=r"(?s)cannot be built against .*my fork.*ANSWER"):

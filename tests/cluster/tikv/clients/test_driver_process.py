@@ -57,7 +57,7 @@ def test_a_panic_ends_all_requests_and_children_and_the_driver_restarts(stores, 
     async def work():
         child = int(await get(stores, b"child"))  # it holds the pipes open
         errors = await asyncio.gather(get(stores, b"silent"), get(stores, b"panic"), return_exceptions=True)
-        assert [type(each) for each in errors] == [DriverFailed, DriverFailed]
+        assert [type(error) for error in errors] == [DriverFailed, DriverFailed]
         assert ends_within(30, child)
         assert await get(stores, b"again") == b"again"
 
@@ -79,7 +79,7 @@ def test_a_hang_is_reported_even_after_its_caller_has_given_up(stores, monkeypat
             await get(stores, b"silent")
 
     asyncio.run(work())
-    assert [each.kind for each in stores.take_failures()] == ["hang"]
+    assert [failure.kind for failure in stores.take_failures()] == ["hang"]
 
 
 def test_a_pause_of_the_harness_is_no_hang(stores, monkeypatch):

@@ -28,7 +28,7 @@ SENT = [
     Sent("KvGet", {"key": "c", "version": HIGHEST}, {"error": {"abort": "a `quoted`\ntext"}}, at="c"),
     Sent("KvGet", {"key": "a", "version": 5}, {"value": "harmless"}),
 ]
-OTHER = [Sent(each.call, each.request, {"value": f"other {i}"}) for i, each in enumerate(SENT)]
+OTHER = [Sent(sent.call, sent.request, {"value": f"other {i}"}) for i, sent in enumerate(SENT)]
 
 
 @pytest.fixture

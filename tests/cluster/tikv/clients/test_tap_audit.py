@@ -80,7 +80,7 @@ def test_a_lock_must_not_return_the_value_of_the_snapshot():
 def test_prewrites_must_be_what_the_transaction_asked_for(writes, is_committed, kinds):
     asked, guards = {b"a": b"1", b"b": None}, {b"a": "insert", b"c": "lock"}
     wrong = find_wrong_writes(asked, guards, TapReport(writes=writes), is_committed=is_committed)
-    assert [kind for kind, each in wrong if accuses(each, "wrong-write", kind)] == kinds
+    assert [kind for kind, case in wrong if accuses(case, "wrong-write", kind)] == kinds
 
 
 def test_the_facts_of_long_scans_and_values_stay_short():

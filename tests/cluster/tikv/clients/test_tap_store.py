@@ -30,15 +30,15 @@ def outcome_of(call, said, faults=(), resolve_lock=None, **report):
 
     async def main():
         NOTED_MISTAKES.set(noted)
-        DONE_TO_REQUESTS.set([RequestFault(each, "prewrite", b"", 0, 7) for each in faults])
+        DONE_TO_REQUESTS.set([RequestFault(kind, "prewrite", b"", 0, 7) for kind in faults])
         try:
             return await (store.raw(call, PAIRS) if call != "snapshot" else (await store.snapshot(7)).get(b"a"))
         except errors.StoreError as error:
             return error
 
     outcome = run_in_real_time(main())
-    assert all(each.facts and judge_again(each) == each for each in noted if each.name != "unwatched")
-    return outcome, [each.name for each in noted]
+    assert all(mistake.facts and judge_again(mistake) == mistake for mistake in noted if mistake.name != "unwatched")
+    return outcome, [mistake.name for mistake in noted]
 
 
 def test_raw_attempts_come_from_the_tap():

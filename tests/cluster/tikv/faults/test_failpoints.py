@@ -163,6 +163,6 @@ def test_a_build_without_failpoints_is_refused(store, monkeypatch):
     assert "no failpoints" in store.do("start-failpoint-delay").error  # as after an upgrade
     assert not store.do("stop-failpoint-delay").error
     monkeypatch.setattr(failpoints, "OPEN_S", 0)
-    for each in (store.failpoints, StoreFailpoints(store.cluster.servers, store.read_log, port=0)):
+    for ability in (store.failpoints, StoreFailpoints(store.cluster.servers, store.read_log, port=0)):
         with pytest.raises(EnvironmentFailure, match="my/tikv:1 has no failpoints"):
-            asyncio.run(each.require("my/tikv:1"))
+            asyncio.run(ability.require("my/tikv:1"))

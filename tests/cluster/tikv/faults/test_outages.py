@@ -29,7 +29,9 @@ def test_pd_gives_a_store_up_only_while_it_is_retired():
     asyncio.run(outages.retire("kv1"))
     assert asyncio.run(outages.readmit("kv1")).measured == {"replicas_replaced": 7, "replicas_left": 0}
     assert asyncio.run(outages.readmit("kv1")).verified
-    assert api.change_setting.await_args_list == [call("max-store-down-time", each) for each in ("25s", "30m0s")]
+    assert api.change_setting.await_args_list == [
+        call("max-store-down-time", duration) for duration in ("25s", "30m0s")
+    ]
 
 
 def test_a_member_is_removed_after_the_election_and_loses_its_data_once():

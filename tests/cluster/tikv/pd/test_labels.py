@@ -14,17 +14,17 @@ from quorumquake.harness.config.deployment import Labels
 
 
 def stores(*places):
-    return [StoreInfo(number, "", "", "Up", 0, location=tuple(each)) for number, each in enumerate(places, start=1)]
+    return [StoreInfo(number, "", "", "Up", 0, location=tuple(place)) for number, place in enumerate(places, start=1)]
 
 
 def rules_for(zones, replicas):
     changes = []
 
-    async def change_rules(each):
-        changes.extend(each)
+    async def change_rules(rules):
+        changes.extend(rules)
 
     asyncio.run(keep_apart(SimpleNamespace(change_rules=change_rules), zones, replicas))
-    return [each for each in changes if each["action"] == "add"]
+    return [change for change in changes if change["action"] == "add"]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_the_rules_for_zones_place_all_replicas(zones, replicas, expected):
 )
 def test_the_spare_store_takes_only_replicas_whose_region_keeps_its_placement(places, sources):
     *replicas, spare = stores(*places)
-    assert [each.id for each in replicas if spare.can_take(each, replicas)] == sources
+    assert [replica.id for replica in replicas if spare.can_take(replica, replicas)] == sources
 
 
 @pytest.mark.parametrize("at_first", [(1, 2, 3), (1, 2, 3, 4)], ids=["before a move", "in the middle of a move"])

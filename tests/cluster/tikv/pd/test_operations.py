@@ -43,7 +43,7 @@ class Pd:
         self.orders = {region}
         if self.carries_out:
             stores = {1, 2, target} - {source}
-            moved = [msgspec.structs.replace(each, stores=tuple(stores)) for each in self.found if each.id == region]
+            moved = [msgspec.structs.replace(found, stores=tuple(stores)) for found in self.found if found.id == region]
             self.orders, self.found = set(), moved
 
     async def remove_store(self, number):

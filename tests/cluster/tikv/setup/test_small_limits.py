@@ -40,7 +40,9 @@ def test_two_limits_in_one_table_change_only_their_keys():
 def test_all_limits_hold_in_a_round_of_a_search():
     with without_engine(print):
         spec = round_spec(RoundOrder(1, Recipe("bank", 1, ("raft", "churn"), {}), 90, {"small-limits": "all"}))
-    assert {each for table in layer_named("small-limits").values() for each in each_setting(table)} < settings(spec)
+    assert {setting for table in layer_named("small-limits").values() for setting in each_setting(table)} < settings(
+        spec
+    )
 
 
 def test_the_run_says_which_key_of_the_user_it_changes(tmp_path):

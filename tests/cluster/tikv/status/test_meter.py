@@ -79,8 +79,8 @@ class Server:
             page = re.sub(r'(?m)^.*"flush".*\n', "", page)
             return page + f'tikv_engine_event_total{{cf="write",db="kv",type="flush"}} {self.flushes}\n'
         stores = [
-            {"store": {"id": at, "address": f"127.0.0.1:{at}", "status_address": f"0.0.0.0:{each.port}"}}
-            for at, each in enumerate(self.stores, 1)
+            {"store": {"id": at, "address": f"127.0.0.1:{at}", "status_address": f"0.0.0.0:{store.port}"}}
+            for at, store in enumerate(self.stores, 1)
         ]
         return json.dumps({"stores": stores, "max-replicas": 3, "name": "pd1"})
 
@@ -111,10 +111,10 @@ def on_cluster(test):
         pd, *stores = Server("pd1", "pd"), *(Server(f"kv{at}", "tikv") for at in (1, 2, 3))
         pd.stores = stores
         async with contextlib.AsyncExitStack() as stack:
-            for each in (pd, *stores):
-                server = await asyncio.start_server(each.serve, each.address, 0)
+            for member in (pd, *stores):
+                server = await asyncio.start_server(member.serve, member.address, 0)
                 stack.callback(server.close)
-                each.port, each.flushes = server.sockets[0].getsockname()[1], 100
+                member.port, member.flushes = server.sockets[0].getsockname()[1], 100
             cluster = TikvCluster([pd, *stores])
             cluster.servers.name_at = lambda address: f"kv{address[-1]}"  # all have the same host
             stack.push_async_callback(cluster.stop)
@@ -132,8 +132,8 @@ def on_cluster(test):
 @on_cluster
 async def test_the_counts_begin_with_the_main_phase_and_survive_the_ends_of_servers(cluster, kv1, kv2, kv3):
     await cluster.meter.begin()
-    for each in (kv1, kv2, kv3):
-        each.flushes += 2
+    for store in (kv1, kv2, kv3):
+        store.flushes += 2
     await cluster.faults.kill("kv1")
     await cluster.faults.stop("kv2")
     await cluster.servers["kv1"].order("start")
@@ -149,8 +149,8 @@ async def test_before_version_8_long_values_are_the_rises_of_what_the_stores_hol
         old = changed(
             DEEP.replace("apply_value_size", "other"), 'tikv_engine_estimate_num_keys{cf="default",db="kv"}', held
         )
-        for each in stores:
-            each.answer = lambda _, each=each: changed(old, "process_start_time_seconds", each.starts)
+        for store in stores:
+            store.answer = lambda _, store=store: changed(old, "process_start_time_seconds", store.starts)
         return await (cluster.meter.begin() if held == 500 else cluster.meter.read())
 
     await read(500)
@@ -204,8 +204,8 @@ async def test_servers_end_together_although_one_does_not_answer(cluster, kv1, k
 
 @on_cluster
 async def test_stores_without_metrics_measure_nothing(cluster, *stores):
-    for each in stores:
-        each.answer = lambda _: "<html>no metrics</html>"
+    for store in stores:
+        store.answer = lambda _: "<html>no metrics</html>"
     await cluster.meter.begin()
     reach = await cluster.meter.read()
     assert (reach.not_measured(), reach.not_seen()) == (list(ROWS), [])
