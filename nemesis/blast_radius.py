@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.facilities import UserHosts
+from quorumquake.cluster.facilities import UserHosts
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.planned import PlannedFault

@@ -18,8 +18,8 @@ import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.facilities import ClientProcesses, facilities_of
 from quorumquake.cluster.api.requests import ClientRequests
+from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final, cast
 
 from quorumquake.cluster.api import KEEP_OUTAGES, REPLACE_NODES, Cluster, Cut, Evidence, Faults
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.faults import Outages
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, cast
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.faults import Outages
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.nemesis.outage_schedule import calm_ns

@@ -10,10 +10,10 @@ from typing import Final, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults, Node
-from quorumquake.cluster.api.facilities import ClientProcesses
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.facilities import ClientProcesses
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.nemesis.effects import Effect
 

@@ -125,7 +125,7 @@ def ignore_step(what: str) -> None:
 
 
 class Cluster(Protocol):
-    """A cluster, together with the clock by which it runs. ``cluster.api.facilities`` has what is optional."""
+    """A cluster, together with the clock by which it runs. ``cluster.facilities`` has what is optional."""
 
     @property
     def name(self) -> str:

@@ -25,9 +25,9 @@ from quorumquake.cluster.api import (
     Store,
     ignore_step,
 )
-from quorumquake.cluster.api.facilities import ClientProcesses, Facilities, facilities_of
 from quorumquake.cluster.connections.proxy import Address, Proxy
 from quorumquake.cluster.connections.tunnels import HandshakeGuard
+from quorumquake.cluster.facilities import ClientProcesses, Facilities, facilities_of
 from quorumquake.harness.core.credentials import public_url, without_secrets, without_values
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock

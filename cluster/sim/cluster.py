@@ -22,9 +22,9 @@ from quorumquake.cluster.api import (
     OnStep,
     ignore_step,
 )
-from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.catalogue import BUGS

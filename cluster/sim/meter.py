@@ -19,7 +19,7 @@ def count_long_values(batch: Batch) -> int:
 
 
 class SimMeter:
-    """Counts the events that a simulated run reached, without waiting. Implements ``cluster.api.facilities.Meter``."""
+    """Counts the events that a simulated run reached, without waiting. Implements ``cluster.facilities.Meter``."""
 
     every_s = 0.0
 

@@ -15,9 +15,9 @@ import msgspec
 from quorumquake.cluster import api
 from quorumquake.cluster.api import Capability, OnStep, ignore_step
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.connection import DRIVERS, SqlConnection, SqlError
 from quorumquake.cluster.sql.dialects import TABLE

@@ -13,8 +13,8 @@ import msgspec
 
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom, Txn
 from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCommit
-from quorumquake.cluster.api.facilities import StoreRecipe
 from quorumquake.cluster.connections.proxy import Address
+from quorumquake.cluster.facilities import StoreRecipe
 from quorumquake.cluster.sql import claims, mysql, postgresql
 from quorumquake.cluster.sql.connection import SqlConnection, SqlError
 from quorumquake.cluster.sql.dialects import Begin, Mysql, Postgresql, SqlDialect, Tidb

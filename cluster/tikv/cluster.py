@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import ABILITIES, KILL_CLIENT, Capability, CombinedFaults, OnStep, ignore_step
 from quorumquake.cluster.api.evictions import Evictions
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.cluster import HostCluster
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host

@@ -26,9 +26,9 @@ from quorumquake.cluster.api import (
     Store,
     ignore_step,
 )
-from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.client_links import cut_capability, driver_capabilities

@@ -68,7 +68,7 @@ class _Store(NamedTuple):
 
 
 class StoreHoldings:
-    """Implements ``cluster.api.facilities.Holdings``.
+    """Implements ``cluster.facilities.Holdings``.
 
     Args:
         api: a client of PD.

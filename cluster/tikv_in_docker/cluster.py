@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from quorumquake.cluster.api import OnStep, ignore_step
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS
 from quorumquake.cluster.hosts.docker import locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, Store, ignore_step
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory

@@ -14,8 +14,8 @@ from typing import Any, ClassVar, Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import OnStep, ignore_step
-from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod

@@ -10,7 +10,7 @@ from quorumquake.checkers.backups.checker import BackupChecker
 from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.shipped.backup_bugs import backup_bug_notes
 from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.backups.connection import BackupRecord, Connection
 from quorumquake.harness.backups.coordinator import Coordinator
 from quorumquake.harness.backups.open_commits import OpenCommits

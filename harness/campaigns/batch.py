@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import notes_of
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Listed, carry_out
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes

@@ -15,7 +15,7 @@ from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.reads import measure_reads
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.findings import failure_finding, findings_of, only_falls_short, reported_findings
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.cli.run_checks import run_output

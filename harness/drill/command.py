@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from quorumquake.checkers.drill.service import why_no_baseline
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes, run_trials, tested_words, write_for_ci
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import RunTrial

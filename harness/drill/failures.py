@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.text import count

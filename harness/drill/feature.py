@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.api.drill import Lookout
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import UPGRADE, Op
 from quorumquake.harness.core.planned import PlannedFault

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import load_common
 from quorumquake.harness.config.options import RunSpec

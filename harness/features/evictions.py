@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import AsyncIterator
 
 from quorumquake.cluster.api.evictions import Evictions
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.feature import Feature, StopMode
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.planned import LONG_RUN

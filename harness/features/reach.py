@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op

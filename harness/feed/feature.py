@@ -10,7 +10,7 @@ from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.cluster.api import Store
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import Recording

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable
 from typing import Final
 
 from quorumquake.checkers.leaks.checker import judge_leaks, standing_of
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.assumptions import first_excess_ns
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock, RealClock

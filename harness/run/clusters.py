@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorumquake.cluster.api import READ_REPLICAS, READ_TABLES, READ_WEAKLY, RELAY_RAFT, Capability, Cluster, Node
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster

@@ -8,7 +8,7 @@ from functools import partial
 import msgspec
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import UserHosts, facilities_of
+from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.tikv.setup.layout import replicas_of
 from quorumquake.cluster.tikv.setup.store_labels import why_not_replaced
 from quorumquake.harness.config.fault_choice import FaultChoice

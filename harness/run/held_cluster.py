@@ -12,7 +12,7 @@ from collections.abc import Coroutine, Sequence
 from types import FrameType
 from typing import Any, Final, Self, TypeVar
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.feature import Feature

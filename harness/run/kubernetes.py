@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.hosts.pods.job import TO_START, RunJob, require_rights
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError, UsageError

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.cluster.tikv.releases import require_modes

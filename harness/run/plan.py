@@ -17,7 +17,7 @@ import msgspec
 from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.coverage import modes_missed
 from quorumquake.cluster.api import Capability, Cluster
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import (
     CLIENT_GO,

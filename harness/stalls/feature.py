@@ -12,8 +12,8 @@ import msgspec
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stalls import settling
 from quorumquake.checkers.stalls.checker import NAME, StallChecker
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.stalls import Probes
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases

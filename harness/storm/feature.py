@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorumquake.checkers.storm.checker import StormChecker
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError, describe

@@ -10,7 +10,7 @@ import msgspec
 
 from quorumquake.checkers.run.upgrade import upgrade_steps
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until

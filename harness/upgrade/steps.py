@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorumquake.cluster.api import Evidence, Faults
-from quorumquake.cluster.api.facilities import Upgrades
+from quorumquake.cluster.facilities import Upgrades
 from quorumquake.harness.core.generators import is_taken, later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import INFO, NEMESIS, UPGRADE, Op

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.api.facilities import StoreRecipe
+from quorumquake.cluster.facilities import StoreRecipe
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.config.options import RunSpec

@@ -7,8 +7,8 @@ import contextlib
 import dataclasses
 from collections.abc import AsyncIterator
 
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.stalls import Probes
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, backup_process
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls

@@ -20,8 +20,8 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.errors import Unavailable
-from quorumquake.cluster.api.facilities import StoreRecipe
 from quorumquake.cluster.api.requests import ClientRequests
+from quorumquake.cluster.facilities import StoreRecipe
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.run import server_exits
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import COLLECT
 from quorumquake.harness.core.planned import PlannedFault

@@ -55,7 +55,7 @@ class _FromRelay(msgspec.Struct):
 
 
 class RaftRelay:
-    """Implements the rules of ``cluster.api.raft.RaftMessages``, and ``cluster.api.facilities.RecordsMessages``.
+    """Implements the rules of ``cluster.api.raft.RaftMessages``, and ``cluster.facilities.RecordsMessages``.
 
     Attributes:
         failure: why the relay has stopped working; empty while it works.

@@ -81,7 +81,7 @@ class _MeteredStore:
 
 
 class StoreMeter:
-    """Implements ``cluster.api.facilities.Meter`` for the stores that PD lists.
+    """Implements ``cluster.facilities.Meter`` for the stores that PD lists.
 
     Args:
         open_api: returns a client of PD, which the meter closes.

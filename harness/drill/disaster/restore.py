@@ -7,7 +7,7 @@ import contextlib
 from functools import partial
 from typing import Final, NoReturn
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.pd.api import PdError
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster

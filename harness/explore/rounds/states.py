@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.raft import CARRIED_CHANGES
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace

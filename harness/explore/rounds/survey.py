@@ -8,7 +8,7 @@ from functools import partial
 
 import msgspec
 
-from quorumquake.cluster.api.facilities import notes_of
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
 from quorumquake.cluster.tikv.releases import release_of

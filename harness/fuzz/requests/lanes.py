@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned, Sender

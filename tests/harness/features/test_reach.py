@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
 from quorumquake.harness.gate.limits import Requirement, unmet

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.leaks.checker import judge_leaks
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.check import assumptions
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.known_file import draft_entries, read_known

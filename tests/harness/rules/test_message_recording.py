@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.api.facilities import Facilities, facilities_of
+from quorumquake.cluster.facilities import Facilities, facilities_of
 from quorumquake.cluster.tikv.faults.raft_relay import RaftRelay
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import RealClock

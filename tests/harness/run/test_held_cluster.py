@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.history.kept_data import KeptData, describe_kept_data

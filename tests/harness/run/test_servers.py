@@ -13,7 +13,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.api.facilities import notes_of
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.tikv.settings.machine_share import Machine, is_pool
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.cluster.tikv.topology.resize import resize

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import yaml
 
-from quorumquake.cluster.api.facilities import notes_of
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.tikv.settings.machine_share import Machine
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.harness.core.durations import parse_duration

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import each as each_time
 from quorumquake.harness.core.generators import sequence

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.hosts.docker.engine import CLUSTER
 from quorumquake.cluster.tikv import data_archive
 from quorumquake.harness.core.errors import EnvironmentFailure
