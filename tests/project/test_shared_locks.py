@@ -25,6 +25,6 @@ def test_only_the_programs_of_fuzz_take_shared_locks():
 
 
 def test_fuzz_reads_no_records_and_keeps_no_data():
-    readers = files_with(r"mvcc_records|features\.evidence|HeldCluster|save_data", "*.py")
+    readers = files_with(r"mvcc_records|harness\.evidence|HeldCluster|save_data", "*.py")
     assert readers
     assert not [name for name in readers if name.startswith("harness/fuzz/")]

@@ -55,6 +55,16 @@ MAY_REPLACE = (
     "harness/workers/pool.py:WorkerPool.__init__",
     # A campaign makes a variant of a run.
     "harness/campaigns/",
+    "harness/drill/command.py:",
+    "harness/drill/disaster/rounds.py:",
+    "harness/drill/plan.py:",
+    "harness/explore/",
+    "harness/fuzz/",
+    "harness/gate/",
+    "harness/guarantees/",
+    "harness/shrink/",
+    "harness/selftest/",
+    "harness/test_driver/",
     # This spec describes a container, not a run.
     "cluster/tikv_in_docker/containers.py:ContainerCluster._host",
     "cluster/hosts/docker/host.py:DockerHost._replace",
