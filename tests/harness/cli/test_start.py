@@ -64,5 +64,5 @@ def test_a_run_without_figures_and_its_check_import_only_what_they_need(tmp_path
     assert "QUORUMQUAKE_NO_FIGURES was set" in (tmp_path / "latest" / "report.html").read_text()
     found = imported_by("check", str(tmp_path / "latest"))
     assert "quorumquake.harness.features.catalogue" in found
-    rooms = ("sim", "tikv", "linux", "sql.cluster", "sql.store", "hosts.cluster", "hosts.docker", "service")
+    rooms = ("sim", "tikv", "linux", "sql.cluster", "sql.store", "hosts.cluster", "hosts.docker", "http")
     assert not found & {"docker", "tikv_client", *(f"quorumquake.cluster.{room}" for room in rooms)}
