@@ -222,13 +222,16 @@ def draw_schedule(
         builder.add_calm_start(interval_ns // 2)
     if opening:
         builder.put_first(opening)
-    slot = 0
-    while True:
-        jitter = streams("nemesis", "slot", slot).below(interval_ns)
-        start = first + slot * interval_ns + jitter
-        if start + MARGIN_NS >= limit_ns - calm_end_ns or not builder.add_next(start):
-            return Schedule.of(builder.faults, limit_ns)
-        slot += 1
+    _fill_slots(builder, streams, range(first, limit_ns - calm_end_ns - MARGIN_NS, interval_ns))
+    return Schedule.of(builder.faults, limit_ns)
+
+
+def _fill_slots(builder: ScheduleBuilder, streams: Streams, slots: range) -> None:
+    """Start one fault at a random time within each slot, until the time or the faults run out."""
+    for number, slot_start in enumerate(slots):
+        start = slot_start + streams("nemesis", "slot", number).below(slots.step)
+        if start >= slots.stop or not builder.add_next(start):
+            return
 
 
 def fixed_times_of(fault: Fault, topology: Topology, limit_ns: int) -> Sequence[tuple[int, int]]:

@@ -93,20 +93,29 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         try:
             run_all({f"{name} {at}": spec for name in specs for at, spec in enumerate(specs[name])}, executor, note)
         finally:
-            page = folder / REPORT
-            runs = [outcome.folder for found in outcomes.values() for outcome in found if outcome.folder]
-            facts = merged_facts(run_facts(RunFolder(Path(run))) for run in runs) | run_facts(RunFolder(folder))
-            options = public_options({name: common[name] for name in common if name not in ("seed", "out", *facts)})
-            write_whole(page, render_guarantees(list(rows.values()), seed, options, facts).encode())
-            write_whole(folder / "guarantees.json", msgspec.json.encode(list(rows.values())))
-    done = [outcome for of_promise in outcomes.values() for outcome in of_promise]
+            done = [outcome for of_promise in outcomes.values() for outcome in of_promise]
+            _write_results(folder, list(rows.values()), done, common)
+    return _present(folder, list(rows.values()), done, typed)
+
+
+def _write_results(folder: Path, rows: list[GuaranteeRow], done: list[RunOutcome], common: Mapping[str, Any]) -> None:
+    """Write the page and the JSON. ``common`` has the options that all runs share."""
+    runs = [RunFolder(Path(outcome.folder)) for outcome in done if outcome.folder]
+    facts = merged_facts(run_facts(run) for run in runs) | run_facts(RunFolder(folder))
+    options = public_options({name: common[name] for name in common if name not in ("seed", "out", *facts)})
+    write_whole(folder / REPORT, render_guarantees(rows, common["seed"], options, facts).encode())
+    write_whole(folder / "guarantees.json", msgspec.json.encode(rows))
+
+
+def _present(folder: Path, rows: list[GuaranteeRow], done: list[RunOutcome], typed: Mapping[str, Any]) -> ExitCode:
+    """Print the result, and return the exit code."""
     for entry in known_in(done):
         say(f"warning: {warning}" if (warning := entry.warning()) else f"known: {entry.name}: {entry.words(len(done))}")
     if typed.get("format") == "json":
-        show(as_json(list(rows.values())))
+        show(as_json(rows))
     else:
-        show(_summary(list(rows.values()), done, page, is_simulated=cluster_in(common).simulated))
-    untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED or not done]
+        show(_summary(rows, done, folder / REPORT, is_simulated=cluster_in(typed).simulated))
+    untested = [ExitCode.UNKNOWN for row in rows if row.verdict == NOT_TESTED or not done]
     return worst_code([*(outcome.code for outcome in done), *untested])
 
 

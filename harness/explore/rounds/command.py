@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import secrets
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -110,29 +111,37 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         _announce(tally, folder, len(usable), on_known_bugs, details=options.details)
         if corpus:
             say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
-        codes = []
-        is_stopped = False
-        try:
-            source = Rounds(
-                folder,
-                tally,
-                options.round_time_s,
-                sample.accepted,
-                corpus,
-                version=common.version,
-                deadline=deadline,
-                jobs=len(jobs),
-            )
-            is_stopped = carry_out(source, jobs, limits)
-        except (EnvironmentFailure, OSError) as error:
-            say(describe(error)[0])
-            codes.append(ExitCode.ENVIRONMENT)
-        if is_stopped := is_stopped or is_stopping():
-            codes.append(ExitCode.INTERRUPTED)
-        code = worst_code([*codes, code_of_search(tally)])
+        open_rounds = functools.partial(
+            Rounds,
+            folder,
+            tally,
+            options.round_time_s,
+            sample.accepted,
+            corpus,
+            version=common.version,
+            deadline=deadline,
+            jobs=len(jobs),
+        )
+        stops = _search(open_rounds, jobs, limits)
+        code = worst_code([*stops, code_of_search(tally)])
+        is_stopped = ExitCode.INTERRUPTED in stops
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
         tested = _tested_words(spec, common.version)
         return _present(msgspec.structs.replace(summary, tested=tested), options, junit_file)
+
+
+def _search(open_rounds: Callable[[], Rounds], jobs: Sequence[Worker], limits: Limits) -> list[ExitCode]:
+    """Carry out the rounds. Return an exit code for each reason why the search ended early."""
+    stops = []
+    is_stopped = False
+    try:
+        is_stopped = carry_out(open_rounds(), jobs, limits)
+    except (EnvironmentFailure, OSError) as error:
+        say(describe(error)[0])
+        stops.append(ExitCode.ENVIRONMENT)
+    if is_stopped or is_stopping():
+        stops.append(ExitCode.INTERRUPTED)
+    return stops
 
 
 def _preview(tally: RoundsTally, options: ExploreOptions, limits: Limits) -> ExitCode:
