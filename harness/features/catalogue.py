@@ -13,7 +13,7 @@ from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
-# The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
+# A later feature wraps the earlier ones. Another order may change the history of a seed, and the order of the verdicts.
 _NAMES: Final = (
     "upgrade.feature:Upgrade",  # first, because it replaces the main phase
     "storm.feature:StormRanges",  # likewise
