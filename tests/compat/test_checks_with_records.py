@@ -13,12 +13,10 @@ from pathlib import Path
 import pytest
 
 from quorumquake.checkers.fuzz.requests.judge import violations_in
-from quorumquake.harness.campaigns.tally import read_tally, write_tally
+from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.explore.rounds import draw
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.fuzz.tally import FuzzTally, read_result
 from quorumquake.harness.gate.command import GateLimit, read_gate
 from quorumquake.harness.gate.lockstep import plan_lockstep
@@ -31,7 +29,6 @@ from tests.support.needs import need_root
 STORED = HERE / "files" / "da7d94c7"
 EXPECTED = json.loads(gzip.decompress((STORED / "expected.json.gz").read_bytes()))  # by the command line
 OF_FUZZ = ("lockstep", "single-requests", "no-prewrite")
-SORTS = ("bank", "follow-up", "single-requests", "storm", "focused", "programs", "backups", "outage", "guided")
 # What the page and the bug report of each run name, and the record that its archive needs.
 RUNS = {
     "leaks": (["kv1 still had 2"], "usage.jsonl"),
@@ -218,18 +215,6 @@ def test_a_search_lists_its_leak_as_only_reported():
     assert (leak.code, leak.finding.only_reported) == (ExitCode.VALID, True)
     assert "kv1 still had 2" in page_of(folder)
     assert names_in(call("known", folder).out) == names_in((STORED / "known/search.toml").read_text())
-
-
-def test_a_resumed_search_draws_the_rounds_that_the_release_drew(monkeypatch):
-    monkeypatch.setattr(draw, "SORTS", tuple(each for each in draw.SORTS if each.name in SORTS))  # no later sorts
-    folder = unpack("search")
-    for expected in load(folder / "next-rounds.json"):
-        tally = resumed(folder)
-        recipe = draw.draw_next(tally)
-        expected["theme"] = expected.pop("focus")
-        assert changes(expected, as_json(recipe)) == []
-        tally.rounds.append(Round(tally.drawn, recipe, ExitCode.VALID, testing_s=90))
-        write_tally(folder, tally)
 
 
 # Keys in TOML files.

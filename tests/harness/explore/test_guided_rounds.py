@@ -11,7 +11,7 @@ from quorumquake.harness.cli.search_folders import write_search_report
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.explore.rounds import one_round
+from quorumquake.harness.explore.rounds import draw, one_round
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
 from quorumquake.harness.explore.rounds.corpus import Corpus
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
@@ -24,7 +24,6 @@ from quorumquake.harness.explore.rounds.summary import summarise_search
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.explore.rounds_views import rounds_text
-from tests.support.released_rounds import only_released_sorts
 from tests.support.rounds import plan_round
 from tests.support.scripted_worker import Scripted
 
@@ -43,16 +42,17 @@ def search(folder, rounds, fertile="", *, seed=1, machines=1, corpus=None, tally
 
 
 @pytest.fixture
-def released_sorts(monkeypatch):
-    """For tests that count rounds: each later sort would put its own rounds between them."""
-    only_released_sorts(monkeypatch)
+def few_sorts(monkeypatch):
+    """For tests that count rounds: each further sort would put its own rounds between them."""
+    names = ("bank", "follow-up", "outage", "programs", "focused", "guided")
+    monkeypatch.setattr(draw, "SORTS", tuple(sort for sort in draw.SORTS if sort.name in names))
 
 
 def rounds_with(nemesis, tally):
     return sum(nemesis in round_.recipe.nemeses for round_ in tally.rounds)
 
 
-@pytest.mark.usefixtures("released_sorts")
+@pytest.mark.usefixtures("few_sorts")
 def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
     assert rounds_with("pause", search(tmp_path, 60, "pause")) > 2 * rounds_with("pause", search(tmp_path, 60, "clock"))
 
@@ -72,7 +72,7 @@ def test_a_search_soon_tries_every_workload(tmp_path):
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.usefixtures("released_sorts")
+@pytest.mark.usefixtures("few_sorts")
 def test_a_search_soon_tries_raw_with_both_api_versions(tmp_path, seed):
     raw = [round_.recipe for round_ in search(tmp_path, 18, seed=seed).rounds if round_.recipe.workload == "raw"]
     assert {recipe.options["api-version"] for recipe in raw[:2]} == {1, 2}
@@ -123,7 +123,7 @@ def test_the_bank_has_a_quarter_of_the_time_also_on_many_machines(tmp_path, mach
 
 
 @pytest.mark.parametrize("nemeses", [usual_nemeses(), ("kill",)])
-@pytest.mark.usefixtures("released_sorts")
+@pytest.mark.usefixtures("few_sorts")
 def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_them_theirs(nemeses):
     tally = RoundsTally(1, None, {}, nemeses=(*nemeses, "outage"), themes={"outage": tuple(OUTAGES)})
     for number in range(16):

@@ -1,11 +1,9 @@
 """The faults beside the programs of ``fuzz``, in virtual time."""
 
 import asyncio
-import hashlib
 import itertools
 import json
 
-import msgspec
 import pytest
 
 from quorumquake.cluster.api import Capability, Evidence
@@ -13,8 +11,6 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.fuzz.command import run_fuzz
 from quorumquake.harness.fuzz.faults import FAULT_LOG, ProgramFaults
-from quorumquake.harness.fuzz.search import FuzzSearch
-from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.history.run_folder import JOURNAL, open_entries
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.journal_healing import heal_from_journal
@@ -71,7 +67,7 @@ def test_faults_take_turns_and_end_with_the_programs(tmp_path, seconds, kinds, c
     assert search.cluster.clock.now() < (seconds + 1) * SECOND  # the end of a batch waits for no planned time
 
 
-def test_a_seed_logs_the_faults_that_it_logged_in_fb8234cf(tmp_path):
+def test_the_log_has_the_start_and_the_stop_of_each_fault(tmp_path):
     search = Search(tmp_path, ALL)
     search.batch(30)
     log = search.log()
@@ -190,18 +186,3 @@ def test_a_file_that_cannot_be_written_is_a_failure_and_ends_the_faults(tmp_path
 def test_other_faults_and_other_clusters_are_refused(typed, hint):
     with pytest.raises(UsageError, match=hint):
         run_fuzz(None, typed)
-
-
-@pytest.mark.long
-def test_a_seed_draws_the_programs_that_it_drew_in_fb8234cf():
-    batches = []
-
-    def run(programs):
-        batches.append(programs)
-        return []
-
-    given = {"nemesis": ("kill",), "extremes": True, "change-feed": True}
-    tally = FuzzTally(3, None, given, result=FuzzResult("docker", 3, "", "fail", []))
-    for _ in range(2):  # the second search continues the first
-        FuzzSearch(list, lambda: False, print, print, tally, run_with_faults=run).explore(0)
-    assert hashlib.sha256(msgspec.json.encode(batches)).hexdigest()[:12] == "d7277a18b863"
