@@ -23,13 +23,13 @@ from quorumquake.nemesis.process_faults import Kill, Pause, Stop
 from quorumquake.nemesis.registry import is_own
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
-from quorumquake.nemesis.situation import PD, TIKV, NotApplicable
+from quorumquake.nemesis.situation import NotApplicable
+from quorumquake.nemesis.targets import CHOSEN, entries_of, role_of
 
 OF_ADDRESSES: Final = (Partition.kind, Degrade.kind)  # they hit all nodes that share an address
 OF_NODES: Final = (Kill.kind, Stop.kind, Pause.kind, *OF_ADDRESSES)
 LEAST_LOSS_PPM: Final = 20_000  # so that a packet is lost soon, which verifies the fault
 STEPS_NS: Final = 3 * SECOND  # to begin and to end a job
-_ROLE_OF: Final = {"pd-leader": PD, "region-leader": TIKV, "isolated": TIKV}
 
 
 def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
@@ -99,9 +99,18 @@ def _why_not(fault: PlannedFault, file: HostsFile) -> str:
     """Return why the hosts file forbids a fault on its targets, or on any node that may lead by then; else empty."""
     if fault.kind not in OF_NODES:
         return ""
-    role = _ROLE_OF.get(fault.plan["on"])
-    choices = [fault.plan["nodes"], *([name] for name, node in file.nodes.items() if node.role == role)]
-    return next(filter(None, (file.why_not(_hit(fault.kind, each, file)) for each in choices)), "")
+    on = fault.plan["on"]
+    roles = {role_of(entry) for entry in entries_of(on)}
+    reasons = [why_not_on(fault.kind, name, file) for name, node in file.nodes.items() if node.role in roles]
+    if on in CHOSEN:  # it chooses among the allowed nodes
+        return reasons[0] if all(reasons) else ""
+    return next(filter(None, (file.why_not(_hit(fault.kind, fault.plan["nodes"], file)), *reasons)), "")
+
+
+def forbidden_nodes(kind: str, hosts: UserHosts | None) -> list[str]:
+    """Return the nodes on which the hosts file, if there is one, does not allow a fault of this kind."""
+    file = hosts.hosts_file if hosts and kind in OF_NODES else None
+    return [name for name in file.nodes if why_not_on(kind, name, file)] if file else []
 
 
 def _aim(fault: PlannedFault, file: HostsFile) -> PlannedFault:

@@ -28,7 +28,7 @@ from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of, until
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
 from quorumquake.nemesis.agenda import LateSplits
-from quorumquake.nemesis.blast_radius import admit
+from quorumquake.nemesis.blast_radius import admit, forbidden_nodes
 from quorumquake.nemesis.effects import Dead, Effect
 from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
@@ -378,6 +378,7 @@ class NemesisClient:
             restart=functools.partial(self._restart, active),
             down=self._active.down(),
             isolated=[node for node in reversed(isolated) if node in self._topology.stores],
+            forbidden=forbidden_nodes(active.kind, self._hosts),
             boundaries=self._boundaries,
             clients=self._clients,
             timeout_factor=self._timeout_factor,

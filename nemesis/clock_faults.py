@@ -73,9 +73,9 @@ class ClockSkew(LastingFault):
 def _value_per_node(plan: FaultParams, situation: Situation, values: Sequence[int]) -> dict[str, int]:
     """Map each node whose clock the fault will change to its entry of ``values``, which has one per planned target.
 
-    A node that replaces unavailable targets gets the first value.
+    A node that replaces unavailable targets gets the first value. So does one that the plan did not foresee.
     """
-    drawn = dict(zip(find_targets(plan, situation), values, strict=True))
+    drawn = dict(zip(find_targets(plan, situation), values, strict=False))
     return {node: drawn.get(node, values[0]) for node in find_clock_targets(plan, situation)}
 
 

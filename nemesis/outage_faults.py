@@ -72,7 +72,7 @@ class Outage(LastingFault):
         """Make a plan from a scenario's values. Raise a UsageError unless its target is one server, and a minority."""
         plan = super().complete(given, topology)
         if len(plan["nodes"]) != 1:
-            raise UsageError('an outage has one target: a node, "region-leader" or "pd-leader"')
+            raise UsageError('an outage has one target: a node, or a role such as "pd-leader"')
         role = PD if plan["nodes"][0] in topology.pds else TIKV
         aimed_role = PD if plan["on"] == "pd-leader" else TIKV if "key" in plan else role
         if reason := self.why_not_on(aimed_role, topology) or self.why_not_on(role, topology):

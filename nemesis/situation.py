@@ -33,6 +33,8 @@ class Topology(msgspec.Struct, frozen=True):
         aspects: those of ``cluster.api.ASPECTS`` in which the network can be degraded.
         others: the nodes with other roles than ``pd`` and ``tikv``.
         zones: the nodes of each zone.
+        places: the nodes with each ``LABEL=VALUE``, in lower case.
+        steps: the usual targets of the scenario's steps that may be named as a target, by the step's name.
         replicas: the replicas of each region, for drawing faults before PD runs.
         tick_ms: Raft's tick, for drawing faults whose times depend on elections and leases.
         timers: those of the servers, for drawing outages.
@@ -46,6 +48,8 @@ class Topology(msgspec.Struct, frozen=True):
     aspects: tuple[str, ...] = BASIC_ASPECTS
     others: tuple[Node, ...] = ()
     zones: Mapping[str, tuple[str, ...]] = {}
+    places: Mapping[str, tuple[str, ...]] = {}
+    steps: Mapping[str, Sequence[str]] = {}
     replicas: int = USUAL_REPLICAS
     tick_ms: int = QUICK_TICK_MS
     timers: Timers = Timers()
@@ -95,7 +99,19 @@ class Topology(msgspec.Struct, frozen=True):
             aspects=tuple(aspects),
             others=tuple(node for node in nodes if node.role not in {PD, TIKV}),
             zones={zone: tuple(node.name for node in nodes if node.zone == zone) for zone in zones},
+            places=_places_of(nodes),
         )
+
+
+def _places_of(nodes: Sequence[Node]) -> dict[str, tuple[str, ...]]:
+    """Group the nodes by their labels. ``zone`` means the zones, also if another label defines them."""
+    places: dict[str, tuple[str, ...]] = {}
+    for node in nodes:
+        for label, value in ({"zone": node.zone} | dict(node.labels)).items():
+            if value:
+                place = f"{label}={value}".lower()
+                places[place] = (*places.get(place, ()), node.name)
+    return places
 
 
 class Restart(Protocol):
@@ -123,6 +139,8 @@ class Situation(msgspec.Struct):
         keys: the workload's keys, by number.
         down: the nodes whose process a fault holds down, each with ``paused`` or ``dead``.
         isolated: the stores that a partition in force cuts off, the latest first.
+        steps: the targets of the scenario's named steps that have begun.
+        forbidden: the nodes on which a hosts file does not allow this fault.
         boundaries: the numbers of the keys at which regions start; a successful split adds one.
         restart: stops a node, by SIGKILL unless it is ``graceful``, and starts it again. Other faults on it stay in
             force.
@@ -140,6 +158,8 @@ class Situation(msgspec.Struct):
     restart: Restart = _no_restart
     down: Mapping[str, str] = {}
     isolated: Sequence[str] = ()
+    steps: Mapping[str, Sequence[str]] = {}
+    forbidden: Sequence[str] = ()
     boundaries: set[int] = set()
     clients: ClientProcesses | None = None
     timeout_factor: float = 1.0

@@ -6,9 +6,12 @@ of injection.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import chain, compress
 from typing import Any, Final, Literal, TypeVar, get_args
 
+from quorumquake.cluster.api import CLIENTS
 from quorumquake.harness.config.option_types import whole_number
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
@@ -22,13 +25,28 @@ Word = TypeVar("Word", bound=str)
 Aim = Literal["one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated"]
 WeightedAims = tuple[tuple[Aim, int], ...]  # each with its weight
 # The aims that need nodes with a certain role, and choose among these.
-_ROLE_OF: Final = {"pds": PD, "pd-leader": PD, "stores": TIKV, "region-leader": TIKV, "isolated": TIKV}
+_ROLE_OF: Final = {
+    **dict.fromkeys(("pds", "pd-leader", "pd-follower"), PD),
+    **dict.fromkeys(("stores", "region-leader", "isolated", "most-leaders"), TIKV),
+}
 AT_REGION: Final = ("region-leader", "isolated")
 AT_ONE_NODE: Final = ("one", "pd-leader", *AT_REGION)
+CHOSEN: Final = ("most-leaders", "pd-follower")  # only scenarios name these; each chooses one of several nodes
+_PICKS: Final = ("pd-leader", *AT_REGION, *CHOSEN)  # the entries that pick one node at the moment of injection
+_WORDS: Final = {
+    "pd-leader": "the PD leader",
+    "pd-follower": "a follower of PD",
+    "most-leaders": "the store with most leaders",
+    "region-leader": "the leader of key {key}'s region",
+    "isolated": "the cut-off store, or the leader of key {key}'s region",
+    CLIENTS: "the clients",
+}
 
 
 def why_no_target(on: str, topology: Topology) -> str:
     """Return why the cluster has no nodes for a target selector such as ``region-leader``; empty if it has."""
+    if on == "pd-follower" and len(topology.pds) == 1:
+        return "PD has only one member"
     if on in _ROLE_OF:
         return why_no_role(_ROLE_OF[on], topology)
     return "the cluster has too few nodes" if len(topology.servers) < (2 if on == "some" else 1) else ""
@@ -101,35 +119,136 @@ def _size(on: str, group: Sequence[str]) -> int:
     return max(1, (len(group) - 1) // 2) if on == "minority" else len(group) // 2 + 1
 
 
+def role_of(entry: str) -> str:
+    """Return the role among whose nodes an entry picks one at the moment of injection; empty if it names its nodes."""
+    return _ROLE_OF[entry] if entry in _PICKS else ""
+
+
 def _other_roles(topology: Topology) -> list[str]:
     """Return the roles besides ``pd`` and ``tikv`` that a scenario can target, except roles named like a node."""
     return [role for role in topology.roles if role not in {PD, TIKV, *topology.servers}]
 
 
-def complete_targets(given: Mapping[str, Any], topology: Topology) -> FaultParams:
-    """Make the targets of a plan from what a scenario says: the names of nodes, or a role.
+# What a scenario says.
 
-    With a role, ``nodes`` are the targets if no node has it. They may be missing, or belong to a larger cluster.
+
+def entries_of(on: str) -> list[str]:
+    """Return the entries of a plan's ``on``, which joins a list by commas."""
+    return [entry.strip() for entry in on.split(",")]
+
+
+def target_words(topology: Topology) -> list[str]:
+    """Return the words that name targets on this cluster, besides its nodes, labels and clients."""
+    words = (*get_args(Aim)[2:], *CHOSEN)
+    return [*(word for word in words if not why_no_target(word, topology)), *_other_roles(topology)]
+
+
+def complete_targets(given: Mapping[str, Any], topology: Topology, *, clients: bool = False) -> FaultParams:
+    """Make the targets of a plan from what a scenario says. ``clients`` allows the clients among them.
+
+    Beside a single role, ``nodes`` are the targets if no node has it. They may be missing, or belong to a larger
+    cluster.
 
     Raises:
-        UsageError: there is no such node, role or key.
+        UsageError: there is no such target or key.
     """
-    on = given.get("on")
-    if on is None or on in ("one", "some"):
-        on = given.get("nodes")
-    if not isinstance(on, str) or on not in (*get_args(Aim), *_other_roles(topology)):
-        nodes = existing_nodes(on, topology)
-        return {"on": "one" if len(nodes) == 1 else "some", "nodes": nodes}
-    if reason := why_no_target(on, topology):
-        raise UsageError(f"on = {on!r} is not possible: {reason}")
-    usual = _usual_nodes(topology, on)
-    if not isinstance(named := given.get("nodes", ()), Collection):
+    value = given.get("on")
+    if value is None or value in ("one", "some"):
+        value = given.get("nodes")
+    on, nodes = complete_side(value, topology, clients=clients)
+    if isinstance(value, str) and on in (*get_args(Aim), *_other_roles(topology)):
+        nodes = _fallback(given.get("nodes", ()), on, _usual_nodes(topology, on), topology)
+    elif set(names := entries_of(on)) <= set(topology.servers):
+        return {"on": "one" if len(names) == 1 else "some", "nodes": names}
+    plan: FaultParams = {"on": on, "nodes": nodes}
+    return {**plan, "key": complete_key(given, topology)} if set(entries_of(on)) & set(AT_REGION) else plan
+
+
+def _fallback(named: Any, on: str, usual: list[str], topology: Topology) -> list[str]:
+    if not isinstance(named, Collection):
         raise UsageError(f'nodes must be a list of nodes, such as ["{usual[0]}"]')
     nodes = [node for node in named if node in topology.servers] or usual
     if len(usual) == 1 < len(nodes):
         raise UsageError(f"nodes must be a single node if on is {on}: it is the target if no node has this role")
-    plan: FaultParams = {"on": on, "nodes": nodes}
-    return {**plan, "key": complete_key(given, topology)} if on in AT_REGION else plan
+    return nodes
+
+
+def complete_side(
+    value: Any, topology: Topology, taken: Collection[str] = (), *, clients: bool = False, key: str = "on"
+) -> tuple[str, list[str]]:
+    """Check a target or a list of targets; return it as one string, and the nodes that it would usually hit.
+
+    Args:
+        value: what the scenario says.
+        topology: the cluster.
+        taken: the nodes that an entry avoids if it picks one node, such as those on the other side of a link.
+        clients: whether the clients may be among the targets.
+        key: the key of the value, for messages.
+
+    Raises:
+        UsageError: an entry names nothing that this cluster has.
+    """
+    listed = [value] if isinstance(value, str) else value
+    if not listed or not isinstance(listed, list | tuple) or not all(isinstance(entry, str) for entry in listed):
+        example = (*topology.stores, *topology.servers, "kv1")[0]
+        raise UsageError(f'{key} must name the target: a node such as "{example}", a role, or several in a list')
+    entries = entries_of(",".join(listed))
+    for entry in entries:
+        _require_target(entry, topology, key, clients=clients)
+
+    def pick(entry: str, others: Collection[str]) -> str:
+        candidates = topology.roles[_ROLE_OF[entry]]
+        if free := [node for node in candidates if node not in others]:
+            return free[-1 if entry == "pd-follower" else 0]
+        if entry in CHOSEN:
+            raise UsageError(f"{key} = {entry!r} has no node left, because the other targets take them all")
+        return candidates[0]
+
+    return ",".join(entries), list(dict.fromkeys(_expand(entries, topology, topology.steps, taken, pick)))
+
+
+def _require_target(entry: str, topology: Topology, key: str, *, clients: bool) -> None:
+    if entry in (*topology.servers, *topology.steps, *target_words(topology)) or _place(entry) in topology.places:
+        return
+    if entry == CLIENTS:
+        if not clients:
+            raise UsageError("the clients can only be a side of a link; the fault client-kill kills one")
+    elif entry in _ROLE_OF:
+        raise UsageError(f"{key} = {entry!r} is not possible: {why_no_target(entry, topology)}")
+    elif "=" in entry:
+        known = ", ".join(sorted(topology.places)) or "none; --zones or --topology adds them"
+        raise UsageError(f"no node has the label {entry!r}; labels: {known}")
+    else:
+        known = {"nodes": topology.servers, "roles": target_words(topology), "earlier steps": topology.steps}
+        lists = "; ".join(f"{title}: {', '.join(names)}" for title, names in known.items() if names)
+        raise UsageError(f"no node or role {entry!r}; {lists}")
+
+
+def _place(entry: str) -> str:
+    return "=".join(part.strip() for part in entry.lower().split("="))
+
+
+def _expand(
+    entries: Sequence[str],
+    topology: Topology,
+    steps: Mapping[str, Sequence[str]],
+    taken: Collection[str],
+    pick: Callable[[str, Collection[str]], str],
+) -> list[str]:
+    """Return the nodes of the entries, in their order. ``pick`` gets an entry, and the nodes that it should avoid."""
+
+    def group(entry: str) -> Sequence[str]:
+        if entry in (*topology.servers, CLIENTS):
+            return [entry]
+        if entry in topology.steps or entry in steps:
+            return steps.get(entry, ())
+        return topology.places.get(_place(entry)) or _usual_nodes(topology, entry)
+
+    picks = [entry in _PICKS and entry not in topology.servers for entry in entries]
+    groups = [() if is_pick else group(entry) for entry, is_pick in zip(entries, picks, strict=True)]
+    for number in sorted(compress(range(len(entries)), picks), key=lambda number: entries[number] in CHOSEN):
+        groups[number] = [pick(entries[number], {*taken, *chain(*groups)})]
+    return list(chain(*groups))
 
 
 def complete_key(given: Mapping[str, Any], topology: Topology) -> int:
@@ -144,38 +263,76 @@ def complete_key(given: Mapping[str, Any], topology: Topology) -> int:
 
 
 def existing_nodes(names: Any, topology: Topology) -> list[str]:
-    """Return a scenario's node name, or list of names, as a list, after checking that each node exists.
+    """Return the nodes of a scenario's targets, which must be known before the run. Raises UsageError."""
+    on, nodes = complete_side(names, topology)
+    for entry in entries_of(on):
+        if entry in (*_PICKS, *topology.steps) and entry not in topology.servers:
+            raise UsageError(
+                f"this fault takes only nodes, and {entry!r} changes; nodes: {', '.join(topology.servers)}"
+            )
+    return nodes
+
+
+# At the moment of injection.
+
+
+def find_targets(plan: FaultParams, situation: Situation, taken: Collection[str] = ()) -> list[str]:
+    """Resolve the targets of a plan to nodes, at least one. ``taken`` is that of ``find_side``.
 
     Raises:
-        UsageError: there is none, or a node does not exist.
+        NotApplicable: no node is in the state that the plan names, and the plan has no substitute.
     """
-    nodes = [names] if isinstance(names, str) else names
-    if not nodes or not isinstance(nodes, list | tuple):
-        example = (*topology.stores, *topology.servers, "kv1")[0]
-        raise UsageError(f'on must name the target: a node such as "{example}", several in a list, or a role')
-    for node in nodes:
-        if node not in topology.servers:
-            roles = [*(aim for aim in get_args(Aim)[2:] if not why_no_target(aim, topology)), *_other_roles(topology)]
-            known = f"nodes: {', '.join(topology.servers)}"
-            if node in roles and isinstance(names, str):
-                raise UsageError(f"this fault takes only nodes, and {node!r} is a role; {known}")
-            if node in roles:
-                remedy = f'give on = "{node}" a fault of its own at the same time'
-                raise UsageError(f"a list takes only nodes, and {node!r} is a role: {remedy}; {known}")
-            raise UsageError(f"no node or role {node!r}; {known}; roles: {', '.join(roles)}")
-    return list(nodes)
+    on, key = plan["on"], plan.get("key", 0)
+    if on in ("pd-leader", *AT_REGION):
+        leader = _leader(on, situation, key)
+        return list(plan["nodes"]) if leader is None else [leader]
+    if any(entry in (*_PICKS, *situation.topology.steps, *situation.steps) for entry in entries_of(on)):
+        return find_side(on, situation, taken, key)
+    return list(plan["nodes"])
 
 
-def find_targets(plan: FaultParams, situation: Situation) -> list[str]:
-    """Resolve the targets of a plan to nodes, at least one."""
-    leader: str | None = None
-    if plan["on"] == "pd-leader":
-        leader = situation.faults.pd_leader()
-    elif plan["on"] == "isolated" and situation.isolated:
-        leader = situation.isolated[0]
-    elif plan["on"] in AT_REGION:
-        leader = situation.faults.region_leader(situation.keys[plan["key"]])
-    return [leader] if leader is not None else list(plan["nodes"])
+def find_side(on: str, situation: Situation, taken: Collection[str] = (), key: int = 0) -> list[str]:
+    """Resolve what ``complete_side`` has returned to nodes, at least one.
+
+    An entry that chooses among nodes avoids the ``taken`` ones. ``key`` is the number of the key of ``region-leader``.
+
+    Raises:
+        NotApplicable: no node is in the state that an entry names.
+    """
+
+    def pick(entry: str, others: Collection[str]) -> str:
+        node = _choose(entry, situation, others) if entry in CHOSEN else _leader(entry, situation, key)
+        if node is None:
+            raise NotApplicable(f"{_WORDS[entry].format(key=key)} is not known just now")
+        return node
+
+    nodes = _expand(entries_of(on), situation.topology, situation.steps, taken, pick)
+    if not nodes:
+        raise NotApplicable(f"{on} has hit no node")
+    return list(dict.fromkeys(nodes))
+
+
+def _leader(entry: str, situation: Situation, key: int) -> str | None:
+    if entry == "pd-leader":
+        return situation.faults.pd_leader()
+    if entry == "isolated" and situation.isolated:
+        return situation.isolated[0]
+    return situation.faults.region_leader(situation.keys[key])
+
+
+def _choose(entry: str, situation: Situation, others: Collection[str]) -> str | None:
+    """Choose among the running nodes that the fault may hit. Without a known leader, no choice is right."""
+    faults, topology = situation.faults, situation.topology
+    unfit = {*others, *situation.down, *situation.forbidden}
+    free = [node for node in topology.roles[_ROLE_OF[entry]] if node not in unfit]
+    if entry == "pd-follower":
+        leader = faults.pd_leader()
+        return next((node for node in free if leader not in (None, node)), None)
+    if situation.keys:  # one key of each region of the workload
+        led = Counter(faults.region_leader(situation.keys[number]) for number in sorted({0, *situation.boundaries}))
+    else:
+        led = Counter(faults.leaders().values())
+    return max(free, key=led.__getitem__, default=None) if led.keys() & topology.stores else None
 
 
 def find_clock_targets(plan: FaultParams, situation: Situation) -> list[str]:
@@ -206,13 +363,17 @@ def find_available_targets(plan: FaultParams, situation: Situation, unavailable:
     raise NotApplicable("every node is down already")
 
 
+def describe_side(on: str, key: int = 0) -> str:
+    """Return what ``complete_side`` has returned in words."""
+    return ", ".join(_WORDS[entry].format(key=key) if entry in _WORDS else entry for entry in entries_of(on))
+
+
 def describe_targets(plan: FaultParams) -> str:
     """The targets of a plan in words."""
-    nodes = ", ".join(plan["nodes"])
-    if plan["on"] == "pd-leader":
-        return f"the PD leader (else {nodes})"
-    if plan["on"] == "region-leader":
-        return f"the leader of key {plan['key']}'s region (else {nodes})"
-    if plan["on"] == "isolated":
-        return f"the cut-off store, or the leader of key {plan['key']}'s region (else {nodes})"
-    return nodes if plan["on"] == "one" else f"{plan['on']}: {nodes}"
+    on, nodes = plan["on"], ", ".join(plan["nodes"])
+    words = describe_side(on, plan.get("key", 0))
+    if on in ("pd-leader", *AT_REGION):
+        return f"{words} (else {nodes})"
+    if any(entry in _WORDS for entry in entries_of(on)):
+        return words
+    return nodes if on == "one" else f"{on}: {nodes}"

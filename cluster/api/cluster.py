@@ -22,11 +22,18 @@ Role = Literal["pd", "tikv"]
 
 
 class Node(msgspec.Struct, frozen=True):
-    """A server that can be the target of faults. Servers with the same role, such as ``pd`` or ``db``, are peers."""
+    """A server that can be the target of faults. Servers with the same role, such as ``pd`` or ``db``, are peers.
+
+    ``labels`` has the name and the value of each label that says where it runs.
+    """
 
     name: str
     role: str
     zone: str = ""
+    labels: tuple[tuple[str, str], ...] = ()
+
+
+CLIENTS: Final = "clients"  # stands for all clients, where a link expects the name of a node
 
 
 class Capability(msgspec.Struct, frozen=True):

@@ -8,6 +8,7 @@ from itertools import combinations
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from quorumquake.cluster.api.cluster import Node
 from quorumquake.harness.config.option_types import round_trips_ms
@@ -67,7 +68,7 @@ class Zones(msgspec.Struct, frozen=True):
         seen: Counter[str] = Counter()
         placed = []
         for node in nodes:
-            placed.append(Node(node.name, node.role, self.names[seen[node.role] % len(self.names)]))
+            placed.append(replace(node, zone=self.names[seen[node.role] % len(self.names)]))
             seen[node.role] += 1
         if seen["tikv"] < (least := max(3, len(self.names))):
             raise UsageError(f"{len(self.names)} zones need at least {least} stores, not {seen['tikv']}")

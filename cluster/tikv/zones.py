@@ -9,6 +9,8 @@ from functools import partial
 from itertools import combinations
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from quorumquake.cluster.api import QUEUED_DELAY, Node, OnStep
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delays import CLIENTS, Delays
@@ -40,7 +42,7 @@ class ZonedCluster:
 
     def locate(self, nodes: Sequence[Node]) -> tuple[Node, ...]:
         """Return the nodes with their zones."""
-        return tuple(Node(node.name, node.role, self._zone_of.get(node.name, "")) for node in nodes)
+        return tuple(replace(node, zone=self._zone_of.get(node.name, "")) for node in nodes)
 
     async def begin(self, on_step: OnStep) -> dict[str, Any]:
         """Put a cluster that serves into its zones; return facts for the report. Raises EnvironmentFailure."""

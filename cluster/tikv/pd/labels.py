@@ -15,9 +15,14 @@ _SPREAD_S: Final = 60.0
 
 
 def in_zones_of(labels: Labels | None, nodes: Sequence[Node]) -> tuple[Node, ...]:
-    """Return the nodes with the zones that their labels give them."""
-    zones = labels.zones if labels else {}
-    return tuple(Node(node.name, node.role, zones.get(node.name, "")) for node in nodes)
+    """Return the nodes with their labels, and with the zones that these give them."""
+    return tuple(_labelled(node, labels) if labels else node for node in nodes)
+
+
+def _labelled(node: Node, labels: Labels) -> Node:
+    zone = labels.zones.get(node.name, "")
+    own = ({labels.zone_key: zone} if zone else {}) | labels.stores.get(node.name, {})
+    return Node(node.name, node.role, zone, tuple(own.items()))
 
 
 async def wait_for_spread(api: PdApi, options: DockerOptions, on_step: OnStep) -> dict[str, Any]:
