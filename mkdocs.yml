@@ -117,6 +117,7 @@ nav:
       - reference/gate-file.md
       - reference/hosts-file.md
       - reference/scenarios.md
+      - reference/targets.md
       - reference/docker.md
       - reference/jobs.md
       - reference/release-bugs.md

@@ -267,9 +267,8 @@ def existing_nodes(names: Any, topology: Topology) -> list[str]:
     on, nodes = complete_side(names, topology)
     for entry in entries_of(on):
         if entry in (*_PICKS, *topology.steps) and entry not in topology.servers:
-            raise UsageError(
-                f"this fault takes only nodes, and {entry!r} changes; nodes: {', '.join(topology.servers)}"
-            )
+            known = ", ".join(topology.servers)
+            raise UsageError(f"this fault takes only nodes, and the node of {entry!r} can change; nodes: {known}")
     return nodes
 
 

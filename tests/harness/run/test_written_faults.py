@@ -133,7 +133,7 @@ def test_the_plan_says_where_an_outage_moves_a_fault(written):
 @pytest.mark.parametrize(
     ("fault", "words"),
     [
-        ('kind = "kill", on = ["pd-leader", "kv2"]', "a list takes only nodes"),
+        ('kind = "partition", on = ["pd-leader", "kv2"], shape = "halves"', "takes only nodes"),
         ('kind = "partition", on = "stores", shape = "from-stores"', "cuts no link"),
         ('kind = "partition", on = "all"', "cuts no link"),
         ('kind = "partition", on = ["kv1", "kv2"], shape = "ring"', "cuts no link"),
