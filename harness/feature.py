@@ -28,6 +28,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 
 if TYPE_CHECKING:  # a client process needs none of these
+    from quorumquake.cluster.api.drill import Watch
     from quorumquake.harness.history.epoch_recorder import EpochRecorder
     from quorumquake.harness.history.history import History
     from quorumquake.harness.history.server_exits import ServerExit
@@ -66,6 +67,8 @@ class Settings:
     cold_keys: Mapping[int, bytes] = field(default_factory=dict)  # of a deep run, by number; set when it begins
     lone_key: bytes | None = None  # its region must get no other writes; set when the run begins
     is_timed: bool = False  # a drill times the payments: no feature may burden the servers, or plan a fault
+    watch: Watch | None = None  # see ``Run.watch``
+    watched_keys: Sequence[bytes] = ()  # sorted; they replace the workload's keys for the watch. Set in ``join``
     next_upgrade_step: Callable[[int], Op] | None = None  # for a drill; it takes an id. Set when the run begins
 
 
@@ -139,6 +142,11 @@ class Run:
     def nemesis(self) -> NemesisClient | None:
         """The client that injects the faults; None during ``join``, and if the run needs no nemesis."""
         return self._state.nemesis
+
+    @property
+    def watch(self) -> Watch | None:
+        """What the servers show; None if the cluster has no lookout."""
+        return self.features.settings.watch
 
     def warn(self, warning: str, *, first: bool = False) -> None:
         """Add a warning to the results of the run; with ``first``, before the earlier warnings."""

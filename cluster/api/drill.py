@@ -1,13 +1,17 @@
-"""Cheap queries that a drill repeats several times a second: the regions of some keys, and the servers' state.
+"""Cheap queries that a run repeats, up to several times a second: the regions of some keys, and the servers' state.
 
 Servers are named as nodes. Each query takes a few seconds at most, and raises nothing: None means no answer.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from typing import Final, NamedTuple, Protocol
 
+from quorumquake.harness.records.drill.disaster_entries import State
+from quorumquake.harness.records.drill.entries import Entry
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.records.stalls.probes import ReplicaState
 
@@ -68,6 +72,10 @@ class Lookout(Protocol):
         """Return the state of the stores."""
         ...
 
+    async def sync_state(self) -> tuple[str, int] | None:
+        """Return the state of DR Auto-Sync and its number; the state is empty if that mode is off."""
+        ...
+
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Return the state that a replica of a region or of ``PD_GROUP`` reports, or why it reports none."""
         ...
@@ -86,3 +94,57 @@ class Lookout(Protocol):
 
 
 OpenLookout = Callable[[Sequence[bytes]], Lookout]  # takes the sorted keys
+
+
+class Watch(Protocol):
+    """What PD has last said, as ``Run.watch``. It works from time 0 of the history on.
+
+    The attributes are fresh only within ``closely``, or after ``refresh``.
+
+    Attributes:
+        lookout: for further questions. It watches a drill's accounts, or else the keys at which faults can aim.
+        regions: the last list that covered all these keys. A region without a known leader keeps its previous leader.
+        pd_leader: empty while PD has none, or does not answer.
+        last_pd_leader: the last known leader of PD.
+        stores: None while PD does not answer.
+        evicted: the stores that PD has last listed as slow.
+        sync_state: the last state of DR Auto-Sync that PD has reported; empty if that mode is off.
+        restless_at: when a leader has last moved, or a store was last unable to take leaders.
+        on_change: a drill sets it, and gets the changes of regions, evictions and PD's leader, and the machine's load.
+        on_sync: a disaster sets it, and gets each change of ``sync_state``.
+    """
+
+    lookout: Lookout
+    regions: list[SeenRegion]
+    pd_leader: str
+    last_pd_leader: str
+    stores: SeenStores | None
+    evicted: tuple[str, ...]
+    sync_state: str
+    restless_at: int
+    on_change: Callable[[Entry], None]
+    on_sync: Callable[[State], None] | None
+
+    def closely(self) -> AbstractAsyncContextManager[None]:
+        """Return a context that begins with fresh attributes, and polls several times a second. Uses may overlap."""
+        ...
+
+    async def refresh(self) -> None:
+        """Ask each question once."""
+        ...
+
+    async def poll_sync(self, *, is_last: bool = False) -> None:
+        """Ask for ``sync_state``. With ``is_last``, ``on_sync`` gets any answer, to show how long the state held."""
+        ...
+
+    def regions_led(self) -> Counter[str]:
+        """Return how many of ``regions`` each store leads."""
+        ...
+
+    def slow_score(self, store: str) -> int:
+        """Return a store's slow score; 0 if it is not known."""
+        ...
+
+    def facts(self, *, is_real: bool) -> dict[str, str]:
+        """Describe the cluster and the machine, in words by their headings."""
+        ...

@@ -6,11 +6,10 @@ A fault can make PD evict a store, which then leads no region for half an hour a
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Collection
 from typing import Final
 
-from quorumquake.cluster.api.drill import EVICTING_SCORE, SLOW_SCORE, OpenLookout, SeenStores
+from quorumquake.cluster.api.drill import EVICTING_SCORE, SLOW_SCORE, Lookout, SeenStores
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.system.aio import until
@@ -25,7 +24,7 @@ class Evictions:
     """The evictions that begin between ``begin`` and ``end``.
 
     Args:
-        open_lookout: that of the cluster.
+        lookout: that of the cluster.
         is_ours: whether the harness has created the cluster. Only then does it change PD, and end earlier evictions.
         say: prints progress.
         must_stop: whether the user waits for the command to end.
@@ -33,13 +32,13 @@ class Evictions:
 
     def __init__(
         self,
-        open_lookout: OpenLookout,
+        lookout: Lookout,
         *,
         is_ours: bool,
         say: Callable[[str], None],
         must_stop: Callable[[], bool] = lambda: False,
     ) -> None:
-        self._open_lookout = open_lookout
+        self._lookout = lookout
         self._is_ours = is_ours
         self._say = say
         self._must_stop = must_stop
@@ -82,25 +81,22 @@ class Evictions:
         """Readmit what may be readmitted, and wait while a store has such a score. Return what PD said last."""
         stores = SeenStores({}, {}, None)
         has_said = False
-        async with contextlib.AsyncExitStack() as stack:
-            lookout = self._open_lookout(())
-            stack.push_async_callback(lookout.close)
-            for _ in range(_LOOKS):
-                seen = await until(lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
-                if seen is None or seen.evicted is None:
-                    break
-                stores, evicted = seen, seen.evicted
-                if not (awaited := self._awaited(stores, slow_from)):
-                    break
-                if self._is_ours and evicted and all(stores.slow_scores.get(each, 0) < SLOW_SCORE for each in evicted):
-                    await lookout.readmit()
-                    self._readmitted = list(evicted)
-                elif not has_said:
-                    has_said = True
-                    self._say(f"waiting up to {_LOOKS * _LOOK_S:g} s until {listed(awaited)} is no longer slow")
-                if self._must_stop():
-                    break
-                await asyncio.sleep(_LOOK_S)
+        for _ in range(_LOOKS):
+            seen = await until(self._lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
+            if seen is None or seen.evicted is None:
+                break
+            stores, evicted = seen, seen.evicted
+            if not (awaited := self._awaited(stores, slow_from)):
+                break
+            if self._is_ours and evicted and all(stores.slow_scores.get(store, 0) < SLOW_SCORE for store in evicted):
+                await self._lookout.readmit()
+                self._readmitted = list(evicted)
+            elif not has_said:
+                has_said = True
+                self._say(f"waiting up to {_LOOKS * _LOOK_S:g} s until {listed(awaited)} is no longer slow")
+            if self._must_stop():
+                break
+            await asyncio.sleep(_LOOK_S)
         return stores
 
     def _awaited(self, stores: SeenStores, slow_from: int) -> list[str]:

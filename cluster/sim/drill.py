@@ -60,6 +60,10 @@ class SimLookout:
         """Return which stores run. The simulated PD evicts none."""
         return SeenStores({name: "Up" if _runs(server) else "Disconnected" for name, server in self._tikv.items()})
 
+    async def sync_state(self) -> tuple[str, int]:
+        """Return no state, because the simulated PD has no DR Auto-Sync."""
+        return "", 0
+
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Return the state of a replica on a running server."""
         if not _runs(self._pd.get(node) or self._tikv[node]):

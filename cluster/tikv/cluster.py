@@ -146,8 +146,11 @@ class TikvCluster(HostCluster):
         await self.pd.look()
 
     async def _readmit_stores(self, on_step: OnStep) -> list[str]:
-        open_lookout = partial(TikvLookout, self.pd_addresses, self.api.access, self.servers.name_at)
-        return await Evictions(open_lookout, is_ours=True, say=on_step).clear()
+        lookout = TikvLookout(self.pd_addresses, self.api.access, self.servers.name_at, ())
+        try:
+            return await Evictions(lookout, is_ours=True, say=on_step).clear()
+        finally:
+            await lookout.close()
 
     async def stop(self) -> None:
         """Close the connections to PD, and those of the clients."""

@@ -165,6 +165,13 @@ class TikvLookout:
     def _evicted_in(self, state: Mapping[str, Any]) -> tuple[str, ...]:
         return self._names_of({*(state.get("evict-stores") or ()), *(state.get("evicted-network-slow-stores") or ())})
 
+    async def sync_state(self) -> tuple[str, int] | None:
+        """Ask PD for the status of its replication mode."""
+        with contextlib.suppress(*_QUERY_ERRORS):
+            found = (await self._api.get("/replication_mode/status")).get("dr-auto-sync") or {}
+            return printable(found.get("state") or "", 40), int(found.get("state_id", 0))
+        return None
+
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Ask a store's status port, or the etcd within a member of PD."""
         if group == PD_GROUP:

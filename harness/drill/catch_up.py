@@ -9,9 +9,8 @@ import asyncio
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.api.drill import PD_GROUP, Lookout, SeenRegion
+from quorumquake.cluster.api.drill import PD_GROUP, Lookout, SeenRegion, Watch
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.drill.watch import Watch
 from quorumquake.harness.records.stalls.probes import ReplicaState
 
 _UNAPPLIED: Final = 8  # entries; a follower learns of a commit only with the leader's next message

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -27,7 +26,6 @@ from quorumquake.harness.drill.orders import Orders
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
-from quorumquake.harness.drill.watch import Watch
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
@@ -112,6 +110,9 @@ class Drill(RecordedCheck):
         assert run.schedule.drill is not None
         self._plan = run.schedule.drill
         self._workload = cast("Payments", run.workload)
+        accounts = range(self._workload.options["accounts"])
+        self._keys = [key for account in accounts if (key := self._workload.stored_key(account, 0))]
+        self.settings.watched_keys = self._keys
         self._orders = Orders()
         self._service = ServiceLevel()
         self._rows: asyncio.Task[None] | None = None
@@ -128,28 +129,20 @@ class Drill(RecordedCheck):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        open_lookout = facilities_of(self.run.cluster).lookout
-        assert open_lookout is not None
-        accounts = range(self._workload.options["accounts"])
-        self._keys = [key for account in accounts if (key := self._workload.stored_key(account, 0))]
-        self._lookout = open_lookout(self._keys)
-        try:
-            with self.run.writer(DRILL) as writer:
-                self._record = writer.add
-                async with (
-                    self._disaster.prepared(self._keys, writer.add) if self._disaster else contextlib.nullcontext()
-                ):
-                    yield
-        finally:
-            await self._lookout.close()
+        with self.run.writer(DRILL) as writer:
+            self._record = writer.add
+            async with self._disaster.prepared(self._keys, writer.add) if self._disaster else contextlib.nullcontext():
+                yield
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
         run = self.run
-        watch = Watch(self._lookout, len(self._keys), clock, self._record)
+        watch = run.watch
+        assert watch is not None
+        watch.on_change = self._record
         rows = Rows(
             run,
             clock,
-            self._lookout,
+            watch.lookout,
             watch,
             orders=self._orders,
             service=self._service,
@@ -160,14 +153,12 @@ class Drill(RecordedCheck):
             self._disaster.follow(clock)
         deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
         try:
-            async with asyncio.TaskGroup() as group:
+            async with watch.closely(), asyncio.TaskGroup() as group:
                 self._rows = group.create_task(rows.carry_out(self._plan, self._workload.rate, deadline))
-                loops = [group.create_task(loop) for loop in watch.loops(is_real=not run.cluster.deterministic)]
-                await asyncio.wait([self._rows])
-                for loop in loops:
-                    loop.cancel()
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+        finally:
+            watch.on_change = lambda _: None
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "paced load":

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout
+from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout, Watch
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.catch_up import CatchUp, find_silent, replicas_on
 from quorumquake.harness.drill.service import ServiceLevel
-from quorumquake.harness.drill.watch import Watch
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.entries import Ended
 from quorumquake.nemesis.situation import PD

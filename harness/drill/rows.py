@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorumquake.checkers.drill.service import why_no_baseline
-from quorumquake.cluster.api.drill import Lookout
+from quorumquake.cluster.api.drill import Lookout, Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import UPGRADE, Op
@@ -19,7 +19,6 @@ from quorumquake.harness.drill.failures import TABLE, WARM_UP_NS, Failure, durat
 from quorumquake.harness.drill.orders import Orders
 from quorumquake.harness.drill.recovery import Recovery
 from quorumquake.harness.drill.service import ServiceLevel
-from quorumquake.harness.drill.watch import Watch
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.entries import Baseline, Begin, Ended, Entry, Skipped, Started
 from quorumquake.harness.records.drill.table import FAILURES

@@ -15,10 +15,10 @@ from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
 # A later feature wraps the earlier ones. Another order may change the history of a seed, and the order of the verdicts.
 _NAMES: Final = (
-    "upgrade.feature:Upgrade",  # first, because it replaces the main phase
+    "watch.feature:Watching",  # first, because others use ``Run.watch``; it wraps nothing
+    "upgrade.feature:Upgrade",  # before the others, because it replaces the main phase
     "storm.feature:StormRanges",  # likewise
     "drill.feature:Drill",  # likewise
-    "features.evictions:EvictionWatch",
     "leaks.feature:LeakWatch",  # before the features that hold something in a store, so that it ends after them
     "features.extension:Extension",
     "features.resources:WindDown",  # after the features that prolong the main phase, so that it ends them too
@@ -46,8 +46,7 @@ _NAMES: Final = (
     "features.fair_locks:FairLocks",
     "table.feature:TableReads",
     "features.safe_ts:SafeTsReads",  # after Deep and LongValues, so that its snapshots pass their layers
-    "features.reach:ReachWatch",  # it ends after LeaderWatch, whose file it reads
-    "features.leaders:LeaderWatch",
+    "features.reach:ReachWatch",
     "features.request_tracing:RequestTracing",
     "rules.message_recording:MessageRecording",  # after the features that lower a safe point
     "features.exits:ExitWatch",

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import Any, Final, NoReturn, cast
+from typing import Final, NoReturn, cast
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.drill import Lookout
+from quorumquake.cluster.api.drill import Lookout, Watch
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv.pd.two_sites import members_among, stores_among
 from quorumquake.cluster.tikv.settings.timers import positive_number
@@ -24,12 +24,10 @@ from quorumquake.harness.drill.catch_up import lacking_entries
 from quorumquake.harness.drill.disaster.forced import ForcedRecovery, Process, go_process
 from quorumquake.harness.drill.disaster.link import DisasterFaults, Link
 from quorumquake.harness.drill.disaster.options import FLUSH, HEARTBEAT, LINK_DOWN_S, prelude_of
-from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude
+from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude, reaches
 from quorumquake.harness.drill.disaster.restore import Backups
 from quorumquake.harness.drill.disaster.runbook import Abandoned, Runbook
-from quorumquake.harness.drill.disaster.states import StateWatch
 from quorumquake.harness.drill.recovery import Recovery
-from quorumquake.harness.drill.watch import Watch
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.disaster_entries import Recovered, Struck
 from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS, SYNC
@@ -61,6 +59,7 @@ class Course:
         self._workload = cast("Payments", run.workload)
         self._ruins = RuinedCluster(self._cluster)
         self._sites = self._cluster.layout.options.sites
+        self._states = run.watch if self._sites else None
         self._near, self._far = self._sides()
         self._stack = contextlib.AsyncExitStack()
         self._tasks: list[asyncio.Task[NoReturn]] = []
@@ -97,12 +96,13 @@ class Course:
     def follow(self, clock: Clock) -> None:
         """Begin to follow PD's state and the log backup, at time 0 of the history."""
         self._clock = clock
-        self._states = StateWatch(self._api, clock, self._record) if self._sites else None
-        loops: list[Coroutine[Any, Any, NoReturn]] = [self._states.follow()] if self._states else []
-        loops += [self._backups.follow(self._process)] if self._backups else []
-        self._tasks = [asyncio.create_task(loop) for loop in loops]
+        if self._states:
+            self._states.on_sync = self._record
+        self._tasks = [asyncio.create_task(self._backups.follow(self._process))] if self._backups else []
 
     async def _stop_following(self) -> None:
+        if self._states:
+            self._states.on_sync = None
         for task in self._tasks:
             task.cancel()
         for ended in await asyncio.gather(*self._tasks, return_exceptions=True):
@@ -176,7 +176,7 @@ class Course:
             await self._link.set("cut")
             dead = await injector.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
             await asyncio.sleep(self._spec.failure_time_s or usual_s + _HEARTBEATS * self._seconds(HEARTBEAT, "10s"))
-            await self._states.poll(is_last=True)
+            await self._states.poll_sync(is_last=True)
             began = clock.now()
             await self._link.set("up")
             if dead is not None:
@@ -184,9 +184,9 @@ class Course:
         except NotApplicable as reason:
             return Ended(clock.now(), self._name, None, str(reason), str(reason))
         ended = await recovery.after(self._name, far, (began, clock.now()), is_last=True)
-        is_back = await self._states.reaches(SYNC, STATE_S)
-        await self._states.poll(is_last=True)
-        why_not = ended.why_unsettled or ("" if is_back else f"PD is in the state {self._states.state}")
+        is_back = await reaches(self._states, SYNC, STATE_S)
+        await self._states.poll_sync(is_last=True)
+        why_not = ended.why_unsettled or ("" if is_back else f"PD is in the state {self._states.sync_state}")
         return Ended(clock.now(), self._name, ended.whole, ended.why_not_whole, why_not)
 
     # Disasters after which the lost servers never return.
@@ -224,7 +224,7 @@ class Course:
             ruins.give_up(lost)
         await workers.restart(self._cluster.pd_addresses)
         if self._states:
-            await self._states.poll(is_last=True)
+            await self._states.poll_sync(is_last=True)
         await self._stop_following()
         settings = self._cluster.setup.settings_of_stores()
         allowed = max(positive_number(of_store, "raftstore.raft-log-gc-threshold", 50) for of_store in settings)
@@ -243,7 +243,7 @@ class Course:
             forced = ForcedRecovery(self._run, self._cluster, self._ruins, runbook, self._keys)
             async with contextlib.aclosing(forced):
                 if self._sites and self._states:
-                    await forced.after_first_site(self._process, self._sites, self._states.state)
+                    await forced.after_first_site(self._process, self._sites, self._states.sync_state)
                 else:
                     await forced.after_majority(self._process, lost, self._far)
             outcome = forced.outcome(self._clock.now())

@@ -8,16 +8,18 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Final, cast
 
+from quorumquake.cluster.api.drill import Watch
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.pd.api import PdError, PdRegion
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.disaster.link import Link, LinkState
-from quorumquake.harness.drill.disaster.states import StateWatch
 from quorumquake.harness.records.drill.disasters import LINKS, PreludeStep
+from quorumquake.harness.system.aio import until_true
 
 STATE_S: Final = 180.0  # the default wait for a state; PD's own timers need up to two minutes
+_LOOK_S: Final = 0.05
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks
 _AHEAD_S: Final = 45  # longer than a new PD needs to start, and less than TiKV's max-ts-drift-allowance
 _ORDERS: Final = 4  # the requests to PD in one step
@@ -29,6 +31,11 @@ _LINK_WORDS: Final = {
 }
 
 
+async def reaches(watch: Watch, state: str, limit_s: float) -> bool:
+    """Wait for a state of DR Auto-Sync, and return whether it came in time."""
+    return await until_true(lambda: watch.sync_state == state, limit_s, _LOOK_S)
+
+
 class Prelude:
     """Carries out one step at a time. ``keys`` are the accounts' keys; ``hold_load(True)`` stops the payments."""
 
@@ -36,7 +43,7 @@ class Prelude:
         self,
         cluster: TikvCluster,
         link: Link,
-        states: StateWatch | None,
+        states: Watch | None,
         *,
         keys: Sequence[bytes],
         draw: Stream,
@@ -53,13 +60,13 @@ class Prelude:
     async def carry_out(self, step: PreludeStep) -> str:
         """Carry out a step, and say what it did; empty if it was left out. Raises NotApplicable."""
         states, now = self._states, asyncio.get_running_loop().time
-        if states and step.state == states.state:
+        if states and step.state == states.sync_state:
             return ""
         did = await self._act(step.action)
         began = now()
         try:
             if states and step.state:
-                has_come = await states.reaches(step.state, STATE_S if step.seconds is None else step.seconds)
+                has_come = await reaches(states, step.state, STATE_S if step.seconds is None else step.seconds)
                 return f"{did} for {now() - began:.0f} s, {'until' if has_come else 'without'} the state {step.state}."
             seconds = _REST_S if step.seconds is None and step.action == "rest" else step.seconds or 0
             await asyncio.sleep(seconds)

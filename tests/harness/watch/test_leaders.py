@@ -16,12 +16,12 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LEADERS, LeaderChange, changes
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan, make_spec, plan_run
+from quorumquake.harness.watch.feature import Watching
 from tests.harness.features.alone import alone, during_run
 
 SEEDS = (3, 7, 11)
@@ -46,7 +46,7 @@ def lines(folder: RunFolder) -> list[LeaderChange]:
 def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
     first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
     assert LEADERS.path(first).read_bytes() == LEADERS.path(second).read_bytes() != b""
-    monkeypatch.setattr(LeaderWatch, "join", lambda _: False)
+    monkeypatch.setattr(Watching, "join", lambda _: False)
     unwatched = carried_out(tmp_path, planned(seed, nemesis="all"))
     assert not LEADERS.path(unwatched).exists()
     assert unwatched.history.read_bytes() == first.history.read_bytes()
@@ -87,7 +87,8 @@ def test_a_killed_pd_leader_is_replaced(tmp_path):
     async def main():
         await cluster.start([])
         before = cluster.faults.pd_leader()
-        async with during_run(alone(LeaderWatch, cluster=cluster, folder=RunFolder(tmp_path)), cluster.clock):
+        watching = alone(Watching, cluster=cluster, workload=planned(5).workload, folder=RunFolder(tmp_path))
+        async with during_run(watching, cluster.clock):
             begun = cluster.clock.now()
             await cluster.clock.sleep_until(begun + 3 * SECOND + 1)
             await cluster.faults.kill(before)
@@ -133,7 +134,7 @@ def test_errors_while_watching_do_not_end_the_run(tmp_path, place):
 
     async def main():
         cluster, folder = SimpleNamespace(faults=moody), RunFolder((tmp_path / place).parent)
-        async with during_run(alone(LeaderWatch, cluster=cluster, folder=folder, warnings=warnings), loop):
+        async with during_run(alone(Watching, cluster=cluster, folder=folder, warnings=warnings), loop):
             await asyncio.sleep(4.5)
 
     loop.run_until_complete(main())

@@ -1,0 +1,30 @@
+"""Records which nodes lead, in ``leaders.jsonl``. This does not affect the history of a simulation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NoReturn
+
+from quorumquake.cluster.api import Faults
+from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.time import SECOND, Clock
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import EVERY_NS, LEADERS, changes
+
+
+async def record_leaders(faults: Faults, folder: RunFolder, clock: Clock, warn: Callable[[str], None]) -> NoReturn:
+    """Refresh the leaders at which faults aim once a second, and record their changes. Warn of the first gap."""
+    known: dict[str, str] = {}
+    failed = False
+    while True:
+        try:
+            await faults.look()
+            now = dict(faults.leaders())
+            if found := changes(known, now, clock.now()):
+                LEADERS.append(folder, found)
+            known = now
+        except Exception as error:  # noqa: BLE001 (the run goes on, and the next second may be better)
+            if not failed:
+                warn(f"{LEADERS.name} has a gap at {clock.now() / SECOND:.1f} s: {describe(error)[0]}")
+            failed = True
+        await clock.sleep_until(clock.now() + EVERY_NS)
