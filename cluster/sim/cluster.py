@@ -42,6 +42,7 @@ from quorumquake.cluster.sim.peer import Peer
 from quorumquake.cluster.sim.region_machine import WriteEntry
 from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.sim.tikv import TikvServer
+from quorumquake.cluster.sim.timers import timers_with
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -64,6 +65,7 @@ class SimCluster:
         latency: the multiple of the usual latency of the network.
         deep: whether regions elect their leaders within 2 to 4 s, and keep short logs.
         zones: where servers and clients are.
+        settings: the values of ``--set``.
     """
 
     name = "sim"
@@ -79,6 +81,7 @@ class SimCluster:
         *,
         deep: bool = False,
         zones: Zones | None = None,
+        settings: Sequence[str] = (),
     ) -> None:
         if nodes < REPLICAS:
             raise UsageError(f"the simulated cluster needs at least {REPLICAS} nodes, not {nodes}")
@@ -89,9 +92,10 @@ class SimCluster:
         self._bugs = bugs
         self.clock = self._loop = VirtualLoop()
         self._network = network = SimNetwork(self._loop, streams, latency, zones)
-        self._pd = [PdMember(name, network, PD_NAMES) for name in PD_NAMES]
+        timers = timers_with(settings, quick_elections=deep)
+        self._pd = [PdMember(name, network, PD_NAMES, timers.pd) for name in PD_NAMES]
         names = [f"kv{i + 1}" for i in range(nodes)]
-        self._tikv = [TikvServer(name, network, PD_NAMES, quick_elections=deep) for name in names]
+        self._tikv = [TikvServer(name, network, PD_NAMES, timers.regions) for name in names]
         self.nodes = (*(Node(name, "pd") for name in PD_NAMES), *(Node(name, "tikv") for name in names))
         if zones:
             self.nodes = zones.place(self.nodes)
@@ -136,7 +140,11 @@ class SimCluster:
 
     def _timers(self) -> Timers:
         election_ms = 2 * self._tikv[0].raft_config.election_ns // MILLISECOND
-        return Timers(election_ms, heartbeat_ms=2_000, resolved_ms=1_000, lock_ms=PESSIMISTIC_TTL_MS)
+        of_pd = self._pd[0].raft_config
+        pd_ms = (of_pd.lease_ns + 2 * of_pd.election_ns) // MILLISECOND
+        return Timers(
+            election_ms, heartbeat_ms=2_000, resolved_ms=1_000, pd_election_ms=pd_ms, lock_ms=PESSIMISTIC_TTL_MS
+        )
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Start all servers, with regions split at these keys; wait until PD and every region have a leader."""

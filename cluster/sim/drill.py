@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from quorumquake.cluster.api.drill import PD_GROUP, SeenRegion, SeenStores
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.node import SimNode
-from quorumquake.cluster.sim.pd import RAFT_CONFIG as PD_CONFIG
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.stalls import state_of
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -72,14 +71,15 @@ class SimLookout:
         return "the store has no such replica" if holder is None else state_of(holder.raft)
 
     async def timers(self) -> tuple[Timers, dict[str, str]]:
-        """Return the fixed timers of the simulation."""
+        """Return the timers of the simulation."""
         raft = next(iter(self._tikv.values())).raft_config
+        of_pd = next(iter(self._pd.values())).raft_config
         times = {
             "simulated election timeout": raft.election_ns,
             "simulated heartbeat": raft.heartbeat_ns,
             "simulated lease": raft.lease_ns,
-            "pd.lease": PD_CONFIG.lease_ns,
-            "pd.election-interval": PD_CONFIG.election_ns,
+            "pd.lease": of_pd.lease_ns,
+            "pd.election-interval": of_pd.election_ns,
         }
         return self._timers, {name: f"{ns / SECOND:g}s" for name, ns in times.items()}
 

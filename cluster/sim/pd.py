@@ -255,9 +255,6 @@ class TimestampOracle:
 RAFT_CONFIG: Final = RaftConfig(
     heartbeat_ns=500 * MILLISECOND, election_ns=3 * SECOND, lease_ns=5 * SECOND, compact_after=50
 )
-# How long a new leader waits for the end of the last one's lease. That one was silent for an election timeout already;
-# the rest is for clocks whose rates differ.
-TAKEOVER_NS: Final = RAFT_CONFIG.lease_ns - RAFT_CONFIG.election_ns + SECOND // 2
 _GROUP: Final = "pd"
 _RETRIES: Final = 10  # of a request for timestamps, one for each update of the oracle
 
@@ -265,12 +262,13 @@ _RETRIES: Final = 10  # of a request for timestamps, one for each update of the 
 class PdMember(RaftNode):
     """One member. Call ``bootstrap`` before the first ``start``."""
 
-    def __init__(self, name: str, network: SimNetwork, members: Sequence[str]) -> None:
+    def __init__(self, name: str, network: SimNetwork, members: Sequence[str], raft_config: RaftConfig) -> None:
         super().__init__(name, network)
+        self.raft_config = raft_config
         self._stream = network.streams("pd", name)
         self._machine = PdMachine()
         self._is_first = members[0] == name
-        self._raft = Raft(self, _GROUP, members, RAFT_CONFIG, self._machine, RaftLog())
+        self._raft = Raft(self, _GROUP, members, raft_config, self._machine, RaftLog())
         self._raft.on_role_change = self._role_changed
         self._oracle = TimestampOracle()
         self._saving = False  # a window is being saved; one at a time
@@ -278,6 +276,15 @@ class PdMember(RaftNode):
         self._bootstrapped: tuple[wire.Region, ...] = ()
         self._regions = RegionTable(())
         self._transfer_term = 0  # the last term in which this member tried to transfer its leadership
+
+    @property
+    def takeover_ns(self) -> int:
+        """How long a new leader waits for the end of the last one's lease.
+
+        That one was silent for an election timeout already. The rest is for clocks whose rates differ.
+        """
+        config = self.raft_config
+        return max(0, config.lease_ns - config.election_ns + config.lease_ns // 10)
 
     def bootstrap(self, regions: Sequence[wire.Region]) -> None:
         """Set the first regions of the cluster."""
@@ -336,7 +343,7 @@ class PdMember(RaftNode):
         if leadership is None:
             return
         if target is None:
-            recent = 2 * RAFT_CONFIG.heartbeat_ns
+            recent = 2 * self.raft_config.heartbeat_ns
             available = [peer for peer in self._raft.others if leadership.lease.answered_within(peer, recent)]
             if not available:
                 return
@@ -434,7 +441,7 @@ class PdMember(RaftNode):
             self._open_window()
         else:
             self._waits = True
-            self.after(TAKEOVER_NS, self._take_over, self._raft.term)
+            self.after(self.takeover_ns, self._take_over, self._raft.term)
 
     def _take_over(self, term: int) -> None:
         """Serve in place of the last leader, whose lease has expired."""

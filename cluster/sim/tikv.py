@@ -14,8 +14,8 @@ from quorumquake.cluster.sim.merge import Merges
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.network import RpcError, SimNetwork
 from quorumquake.cluster.sim.node import Reply
-from quorumquake.cluster.sim.peer import QUICK_RAFT_CONFIG, RAFT_CONFIG, Peer
-from quorumquake.cluster.sim.raft import RaftNode
+from quorumquake.cluster.sim.peer import Peer
+from quorumquake.cluster.sim.raft import RaftConfig, RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry
 from quorumquake.cluster.sim.replica_reads import Resolver
@@ -59,11 +59,9 @@ class PdConnection:
 class TikvServer(RaftNode):
     """One server. Call ``bootstrap`` before the first ``start``."""
 
-    def __init__(
-        self, name: str, network: SimNetwork, pd_members: Sequence[str], *, quick_elections: bool = False
-    ) -> None:
+    def __init__(self, name: str, network: SimNetwork, pd_members: Sequence[str], raft_config: RaftConfig) -> None:
         super().__init__(name, network)
-        self.raft_config = QUICK_RAFT_CONFIG if quick_elections else RAFT_CONFIG
+        self.raft_config = raft_config
         self.merges = Merges(self)
         self._pd = PdConnection(self, pd_members)
         self._peers: dict[int, Peer] = {}

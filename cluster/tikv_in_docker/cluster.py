@@ -188,6 +188,7 @@ class DockerCluster(ClusterWithAbilities):
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing", sites=self.layout.options.sites)
+        await self._verify_set()
         self.facts |= await wait_for_spread(self.api, self.layout.options, on_step)
         if self.needs_failpoints:
             await self.failpoints.require(self.layout.image("tikv"))

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -27,14 +27,27 @@ from quorumquake.cluster.tikv.preload import Preloader
 from quorumquake.cluster.tikv.settings.disk_size import disk_size
 from quorumquake.cluster.tikv.settings.refused import refusal_in
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
-from quorumquake.cluster.tikv.setup.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
+from quorumquake.cluster.tikv.setup.given_settings import require_known_to_pd, require_known_to_tikv
+from quorumquake.cluster.tikv.setup.layout import (
+    CONFIG,
+    DATA,
+    FOLDER,
+    KV_STATUS_PORT,
+    PROGRAMS,
+    ClusterLayout,
+    NodeSpec,
+)
 from quorumquake.cluster.tikv.setup.stop_timeout import stop_timeout_s
 from quorumquake.cluster.tikv.setup.store import RunNeeds
+from quorumquake.cluster.tikv.status.configuration import read_configuration
 from quorumquake.cluster.tikv_in_docker.coverage import StoreCounters
 from quorumquake.harness.config.library_facts import Library
+from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import until
 
 Origin = Literal["for a run", "to stay", "existing"]
+_CONFIG_S: Final = 20.0  # a new store opens its status port last
 
 
 class ContainerCluster(TikvCluster):
@@ -82,9 +95,22 @@ class ContainerCluster(TikvCluster):
         self.set_up_for(RunNeeds())
 
     def set_up_for(self, needs: RunNeeds) -> None:
-        """Choose the configuration of new stores so that it meets the needs of a run."""
+        """Choose the configuration of new stores so that it meets the needs of a run. Raises UsageError."""
         self._needs = needs
         self.setup = ClusterSetup(self.layout.options, needs, self._find_limits)
+        if self._origin != "existing":
+            self.setup.require_set_in_force()
+
+    async def _verify_set(self) -> None:
+        """Raise a UsageError if the running servers do not know a key of ``--set``."""
+        settings = () if self._origin == "existing" else self.layout.options.set
+        if keys := settings_of_role(settings, "pd"):
+            require_known_to_pd(keys, await self.hosts["pd1"].try_server("--config-check"))
+        if keys := settings_of_role(settings, "tikv"):
+            async with self.access.http_client(_CONFIG_S) as http:
+                url = self.access.url(f"{self.hosts['kv1'].address}:{KV_STATUS_PORT}")
+                in_force = await until(partial(read_configuration, http, url), bool, _CONFIG_S)
+            require_known_to_tikv(keys, in_force)
 
     def _find_limits(self) -> MachineLimits:
         return locality.limits_of_containers(self._engine) if self.shares_machine else MachineLimits()

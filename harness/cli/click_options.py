@@ -25,12 +25,14 @@ from quorumquake.harness.config.option_types import (
     PRELUDE,
     ROUND_TRIPS,
     SEEDS,
+    SETTINGS,
     ZONES,
     OptionType,
 )
 from quorumquake.harness.config.options import CERTIFICATES
 from quorumquake.harness.config.output_kinds import SCENARIO, OutputKind
 from quorumquake.harness.config.preload import PRELOAD
+from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.config.small_limits import SMALL_LIMITS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
@@ -98,7 +100,9 @@ def with_shared(
         typed = {"cluster": NEW_IN_DOCKER, **typed}
     if typed.get("resume"):  # the search has stored all others
         known = {name: option for name, option in known.items() if name in CERTIFICATES}
-    return load("run.shared_options").shared_options(file, typed, known, usual_cluster) | typed
+    beside_settings = {name: value for name, value in typed.items() if name != "set"}
+    shared = load("run.shared_options").shared_options(file, beside_settings, known, usual_cluster)
+    return shared | typed | joined_settings(shared, typed)
 
 
 def joined(type_: OptionType, lists: Sequence[str]) -> str:
@@ -121,7 +125,7 @@ def _click_option(option: Option) -> Callable[..., Any]:
         metavar=option.type.metavar or None,
         is_flag=option.type is FLAG,
         is_eager=option.name == "dry-run",  # output options look at it
-        multiple=option.type is PAIRS or option.type in LISTS,
+        multiple=option.type in (PAIRS, SETTINGS) or option.type in LISTS,
         default=None,
         callback=read,
         help=option.help + default,

@@ -87,7 +87,7 @@ def other_options(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
         notes.append(f"The runs differ in their client library: A has {listed(of_a)}, and B has {listed(of_b)}.")
     for table, of in ((RUN, lambda spec: spec), (SERVERS, lambda spec: spec.docker)):
         for name, option in table.items():
-            if name in FREE | TESTS or (has_drivers and name in CLIENT):
+            if name in FREE | TESTS or (table is SERVERS and name in RUN) or (has_drivers and name in CLIENT):
                 continue
             values = [
                 listed(sorted({" ".join(option.words(getattr(of(spec), option.field, None))) for spec in side}))

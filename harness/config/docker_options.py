@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from quorumquake.harness.config.deployment import TOPOLOGY, Deployment, Labels, Sites
 from quorumquake.harness.config.image_names import image_name, image_tag
 from quorumquake.harness.config.option_table import (
+    NEW,
+    cluster_option,
     docker_option,
 )
 from quorumquake.harness.config.option_types import (
     FILE,
     FLAG,
+    SETTINGS,
     SUBNET,
     choice,
     whole_number,
@@ -21,6 +25,15 @@ from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 
 MOST_MEMBERS: Final = 9  # of PD
 MOST_REPLICAS: Final = 9
+# The simulation takes this option too, so both ``DockerOptions`` and ``RunOptions`` have it.
+set_option: Final = partial(
+    cluster_option,
+    (),
+    SETTINGS,
+    "Change one setting of the servers, as tikv.KEY=VALUE or pd.KEY=VALUE; may be repeated.",
+    needs=NEW,
+    off=(),
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,6 +65,7 @@ class DockerOptions:
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
+    set: tuple[str, ...] = set_option()
     small_limits: str | None = docker_option(
         None,
         SMALL_LIMITS,
@@ -77,6 +91,11 @@ class DockerOptions:
         """Return the names of the user's files with settings for ``pd`` or ``tikv``; empty if ours count."""
         files = (self.topology and self.topology.file, self.pd_config if role == "pd" else self.kv_config)
         return " and ".join(filter(None, files))
+
+    def sources_of(self, role: str) -> str:
+        """Return the user's files for ``pd`` or ``tikv``, and ``--set`` if it has a key of theirs; else nothing."""
+        is_set = any(setting.startswith(f"{role}.") for setting in self.set)
+        return " and ".join(filter(None, (self.files_of(role), "--set" if is_set else "")))
 
     @property
     def kv_layers(self) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ from quorumquake.harness.config.options import (
     SERVERS,
     without_programs,
 )
+from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.config.toml_file import parse_toml, read_text, read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption
@@ -79,13 +80,14 @@ def with_typed(file: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, A
     """Return the options of a file, overridden by those that the user has typed.
 
     A file may be somebody else's, so it can name no program. A typed choice of the library replaces its whole choice.
+    ``--set`` adds to the settings of the file.
     """
     for name in RUNNING_CODE:
         if typed.get(name) == "":  # such as a variable that is not set; the run would test another library
             raise UsageError(f"--{name} is empty")
     if not CLIENT.keys().isdisjoint(typed):
         file = {name: value for name, value in file.items() if name not in CLIENT}
-    return {**without_programs(file), **typed}
+    return {**without_programs(file), **typed, **joined_settings(file, typed)}
 
 
 def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:

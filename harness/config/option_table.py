@@ -15,6 +15,7 @@ from typing import Any, Final
 from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.option_types import (
     NONE,
+    SETTINGS,
     OptionType,
 )
 from quorumquake.harness.config.public_options import public_value
@@ -22,6 +23,7 @@ from quorumquake.harness.config.public_options import public_value
 # What an option may need.
 SIM: Final = "--cluster sim"
 DOCKER: Final = "--cluster docker"
+NEW: Final = "a new cluster (--cluster sim or --cluster docker)"
 REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
 PD: Final = "--cluster pd://HOST:PORT"
 TIKV: Final = "--cluster docker or --cluster pd://HOST:PORT"
@@ -65,6 +67,7 @@ class Option:
     def applies(self, cluster: ClusterChoice) -> bool:
         """Whether the option has an effect on this cluster."""
         has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
+        has[NEW] = cluster.simulated or cluster.new_servers
         has[PD] = cluster.kind == "pd"
         has[TIKV] = cluster.kind in ("pd", "docker", "k8s")
         has[K8S] = cluster.in_kubernetes
@@ -81,6 +84,8 @@ class Option:
         if isinstance(value, dict):  # a text of several lines is the content of a file, which has an option of its own
             short = {key: each for key, each in value.items() if "\n" not in str(each)}
             return [word for key, each in short.items() for word in (f"--{self.name}", f"{key}={each}")]
+        if self.type is SETTINGS:
+            return [word for setting in value for word in (f"--{self.name}", setting)]
         if isinstance(value, tuple):
             value = ",".join(value) or NONE
         return [f"--{self.name}", str(value).removesuffix(".0" if isinstance(value, float) else "")]

@@ -14,6 +14,7 @@ import msgspec
 
 from quorumquake.harness.config.cluster_choice import CLUSTER_FORMS, checked_cluster
 from quorumquake.harness.config.database_url import DATABASE_URLS, take_password
+from quorumquake.harness.config.server_settings import read_settings_list
 from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
@@ -273,6 +274,9 @@ FOLDER: Final = OptionType("DIR", "the path of a folder", _folder)
 COMMAND: Final = OptionType("COMMAND", "a program with its arguments, quoted as in a shell", _command, is_secret=True)
 NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
 PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
+SETTINGS: Final = OptionType(
+    "ROLE.KEY=VALUE", "tikv.KEY=VALUE or pd.KEY=VALUE, in a file as a list of texts", read_settings_list, is_secret=True
+)
 COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)
 DURATION: Final = OptionType("TIME", "a time such as 60, 90s, 2m or 1h (above 0, and at most 30d)", _seconds)
 MOMENT: Final = OptionType("TIME", "a time such as 0, 12.5s or 2m (at most 30d)", _moment)

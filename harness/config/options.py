@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
-from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions, set_option
 from quorumquake.harness.config.image_names import image_tag
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.config.option_table import (
@@ -165,6 +165,7 @@ class RunOptions:
     )
     round_trips: str = cluster_option("", ROUND_TRIPS, "Round-trip times between the zones. [default: 60ms]", off="")
     client_zone: str = cluster_option("", text("ZONE"), "Zone of the clients. [default: the first]", off="")
+    set: tuple[str, ...] = set_option()
     bug: str | None = fault_option(
         None,
         text("NAME"),
@@ -496,10 +497,10 @@ class RunSpec(RunOptions):
         if self.extends and (follows_from_faults or self.time_limit_s == limit.read(limit.default)):  # else it is given
             omitted.add(limit.name)
         asked = dataclasses.replace(self, nemesis=names)
-        for table, values in ((RUN, asked), (SERVERS, self.docker)):
-            for each in table.values() if values else ():
-                if each.name not in omitted and each.applies(self.cluster_choice):
-                    words += each.words(getattr(values, each.field))
+        for name, known in (RUN | SERVERS).items():
+            values = asked if name in RUN else self.docker
+            if values and name not in omitted and known.applies(self.cluster_choice):
+                words += known.words(getattr(values, known.field))
         return shlex.join(words)
 
     def replay_options(self) -> list[str]:

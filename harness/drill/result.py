@@ -16,7 +16,7 @@ from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.command_options import SHAPING_A_DRILL
 from quorumquake.harness.config.given_options import read_settings
-from quorumquake.harness.config.options import SERVERS, RunSpec
+from quorumquake.harness.config.options import RUN, RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.record import UnusableRecord
@@ -145,9 +145,11 @@ def _named_in(spec: RunSpec) -> list[str]:
 def _options_of(spec: RunSpec) -> dict[str, str]:
     found: dict[str, str] = {}
     for name, option in SHAPING_A_DRILL.items():
-        value = getattr(spec.docker if name in SERVERS else spec, option.field, None)
+        value = getattr(spec if name in RUN else spec.docker, option.field, None)
         if option.applies(spec.cluster_choice) and value != option.off and (words := option.words(value)):
             found[words[0]] = " ".join(words[1:]) or "yes"
+    found.pop("--set", None)  # each key is a setting of its own
+    found |= {f"--set {key}": value for key, _, value in (setting.partition("=") for setting in spec.set)}
     if topology := spec.docker and spec.docker.topology:
         found |= _amounts("TiKV", topology.tikv) | _amounts("PD", topology.pd)
     return found

@@ -123,7 +123,7 @@ def _tikv_cluster(options: RunOptions, zones: Zones | None, quick_elections: boo
             bugs = frozenset({options.bug} if options.bug else ())
             streams = Streams(options.seed).below("cluster", *(["timing", options.timing] if options.timing else []))
             return SimCluster(
-                streams, nodes=options.nodes, bugs=bugs, latency=options.latency, deep=quick_elections, zones=zones
+                streams, options.nodes, bugs, options.latency, deep=quick_elections, zones=zones, settings=options.set
             )
         case "docker":
             return _in_docker(options, proxy, zones)
@@ -214,7 +214,7 @@ def timers_for(options: RunOptions) -> Timers:
     """Return the timers that a new cluster in Docker, or a simulated one, will have. It needs no engine."""
     if options.docker:
         return ClusterSetup(options.docker, RunNeeds()).timers()
-    return facilities_of(SimCluster(Streams(options.seed), deep=options.deep)).timers()
+    return facilities_of(SimCluster(Streams(options.seed), deep=options.deep, settings=options.set)).timers()
 
 
 def settings_of(options: RunOptions) -> list[str]:

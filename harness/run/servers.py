@@ -10,8 +10,9 @@ from typing import Any
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.settings.machine_share import Machine
 from quorumquake.cluster.tikv.settings.types import require_types
-from quorumquake.cluster.tikv.settings.values import laid_over, table_with, value_at
+from quorumquake.cluster.tikv.settings.values import laid_over, table_of, table_with, value_at
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+from quorumquake.cluster.tikv.setup.given_settings import require_possible
 from quorumquake.cluster.tikv.setup.layout import MAX_REPLICAS, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.cluster.tikv.setup.store_labels import (
@@ -27,6 +28,7 @@ from quorumquake.harness.config.deployment import Deployment, Labels, Server
 from quorumquake.harness.config.docker_options import MOST_REPLICAS, DockerOptions
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG
+from quorumquake.harness.config.server_settings import joined_settings, settings_of_role
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.records.drill.disasters import disaster_among
 
@@ -39,12 +41,18 @@ def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str
     """
     if not cluster_in({**file, **typed}).new_servers:
         return run_fields(typed, file)
-    chosen = with_topology_read({**file, **with_topology_read(typed)})
+    chosen = _chosen(typed, file)
     sites = _wanted_sites(chosen)
     if sites and not chosen.get("topology"):
         file = {"kv": sites.voters + 1, "replicas": sites.voters, **file}
     fields = run_fields({**typed, **_options_of_topology(chosen, sites)}, file)
     return fields | {"docker": _completed(fields["docker"], fields["zones"], sites)}
+
+
+def _chosen(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+    chosen = with_topology_read({**file, **with_topology_read(typed), **joined_settings(file, typed)})
+    require_possible(chosen.get("set", ()))
+    return chosen
 
 
 def _wanted_sites(chosen: Mapping[str, Any]) -> WantedSites | None:
@@ -53,12 +61,15 @@ def _wanted_sites(chosen: Mapping[str, Any]) -> WantedSites | None:
 
 
 def _pd_config(chosen: Mapping[str, Any]) -> dict[str, Any]:
-    return read_settings(chosen["pd-config"]) if chosen.get("pd-config") else {}
+    """Return the settings of ``--pd-config``, with those of ``--set`` over them."""
+    in_file = read_settings(chosen["pd-config"]) if chosen.get("pd-config") else {}
+    return laid_over(in_file, table_of(settings_of_role(chosen.get("set", ()), "pd")))
 
 
 def servers_of(typed: Mapping[str, Any], file: Mapping[str, Any]) -> DockerOptions:
     """Return the options of a cluster that is made for no particular run. Raises like ``fields_of_run``."""
-    return _completed(docker_options({**file, **typed, **options_of_topology(typed, {**file, "zones": ""})}), "")
+    chosen = _chosen(typed, {**file, "zones": ""})
+    return _completed(docker_options(chosen | _options_of_topology(chosen, None)), "")
 
 
 def with_topology_read(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -81,8 +92,7 @@ def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> di
 
     An option wins over the topology, but the version of a typed topology wins over that in a TOML file.
     """
-    chosen = with_topology_read({**file, **with_topology_read(typed)})
-    return _options_of_topology(chosen, None)
+    return _options_of_topology(_chosen(typed, file), None)
 
 
 def _options_of_topology(chosen: Mapping[str, Any], sites: WantedSites | None) -> dict[str, Any]:
@@ -103,14 +113,14 @@ def _completed(options: DockerOptions, zones: str, sites: WantedSites | None = N
             require_types("tikv", settings)
         except UsageError as error:
             raise UsageError(f"{options.files_of('tikv')}: {error}") from None
-    if options.files_of("tikv") and (refused := ClusterSetup(options, RunNeeds()).why_refused()):
-        raise UsageError(f"{options.files_of('tikv')}: TiKV refuses {refused}")
+    if options.sources_of("tikv") and (refused := ClusterSetup(options, RunNeeds()).why_refused()):
+        raise UsageError(f"{options.sources_of('tikv')}: TiKV refuses {refused}")
     return options
 
 
 def _with_labels(options: DockerOptions, zones: str, sites: WantedSites | None) -> DockerOptions:
     """Return the options with the labels of the stores. Raise a UsageError if PD could not place its replicas."""
-    if not options.files_of("pd"):
+    if not options.sources_of("pd"):
         return dataclasses.replace(options, labels=sites.assign(None, options.kv)) if sites else options
     if options.pd_config:
         read_settings(options.pd_config)  # for its messages
@@ -125,7 +135,7 @@ def _with_labels(options: DockerOptions, zones: str, sites: WantedSites | None) 
         if labels:
             require_placement(labels, pd, min(replicas, options.kv))
     except UsageError as error:
-        raise UsageError(f"{options.files_of('pd')}: {error}") from None
+        raise UsageError(f"{options.sources_of('pd')}: {error}") from None
     of_file = replicas if replicas != USUAL_REPLICAS and 0 < replicas <= MOST_REPLICAS else None  # faults go by it
     return dataclasses.replace(options, labels=labels, replicas=options.replicas or of_file)
 

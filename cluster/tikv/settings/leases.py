@@ -12,6 +12,9 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 
 LEASE: Final = "raftstore.raft-store-max-leader-lease"
+TICK: Final = "raftstore.raft-base-tick-interval"
+ELECTION_TICKS: Final = "raftstore.raft-election-timeout-ticks"
+HEARTBEAT_TICKS: Final = "raftstore.raft-heartbeat-ticks"
 DRIFT_PERCENT: Final = 2  # the most that the fault clock-drift makes a clock fast or slow
 
 
@@ -27,12 +30,15 @@ def settings_for_tick(tick_ms: int) -> dict[str, Any]:
     }
 
 
+def longest_lease_ms(settings: Table) -> int:
+    """Return the longest lease with which TiKV starts: that of the quickest election."""
+    ticks = value_at(settings, ELECTION_TICKS, 10)
+    return (ticks - 1) * duration_ms(settings, TICK, "1s") if isinstance(ticks, int) else 0  # TiKV refuses another type
+
+
 def longest_safe_lease_ms(settings: Table) -> int:
     """Return the longest lease that ends on a slow clock before the quickest election on a fast one."""
-    ticks = value_at(settings, "raftstore.raft-election-timeout-ticks", 10)
-    tick_ms = duration_ms(settings, "raftstore.raft-base-tick-interval", "1s")
-    election_ms = (ticks - 1) * tick_ms if isinstance(ticks, int) else 0  # TiKV refuses another type
-    return int(election_ms * (100 - DRIFT_PERCENT) / (100 + DRIFT_PERCENT))
+    return int(longest_lease_ms(settings) * (100 - DRIFT_PERCENT) / (100 + DRIFT_PERCENT))
 
 
 def why_no_drift(settings: Table) -> str:

@@ -6,8 +6,9 @@ import re
 from typing import Final
 
 from quorumquake.cluster.tikv.releases import IN_MEMORY_REFUSES_TTL_SINCE, TITAN_REFUSES_TTL_SINCE, is_older
+from quorumquake.cluster.tikv.settings.leases import ELECTION_TICKS, HEARTBEAT_TICKS, LEASE, longest_lease_ms
 from quorumquake.cluster.tikv.settings.machine_share import PARTITIONED
-from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 from quorumquake.harness.core.sizes import parse_size
 
 _TITAN: Final = "rocksdb.titan.enabled"
@@ -56,10 +57,21 @@ def _memory_conflict(settings: Table) -> str:
 
 
 def _tick_conflict(settings: Table) -> str:
-    ticks = value_at(settings, "raftstore.raft-election-timeout-ticks", 10)
+    ticks = value_at(settings, ELECTION_TICKS, 10)
     least, most = (value_at(settings, key) for key in (_LEAST_TICKS, _MOST_TICKS))
     if isinstance(ticks, int) and isinstance(least, int) and 0 < least < ticks:
         return f"{_LEAST_TICKS} = {least} beside an election after {ticks} ticks"
     if isinstance(ticks, int) and isinstance(most, int) and 0 < most <= ticks:
         return f"{_MOST_TICKS} = {most} beside an election after {ticks} ticks"
-    return ""
+    heartbeat = value_at(settings, HEARTBEAT_TICKS, 2)
+    if isinstance(ticks, int) and isinstance(heartbeat, int) and not 0 < heartbeat < ticks:
+        return f"{HEARTBEAT_TICKS} = {heartbeat} beside an election after {ticks} ticks"
+    return _lease_conflict(settings)
+
+
+def _lease_conflict(settings: Table) -> str:
+    lease_ms, longest_ms = duration_ms(settings, LEASE, "9s"), longest_lease_ms(settings)
+    if not 0 < longest_ms < lease_ms:
+        return ""
+    advice = f"the longest that fits is {longest_ms}ms, so add --set tikv.{LEASE}={longest_ms}ms"
+    return f"a lease of {lease_ms}ms, which outlasts the quickest election: {advice}"

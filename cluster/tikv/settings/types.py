@@ -45,7 +45,7 @@ _PD_DURATION: Final = _Type(_DURATION.noun, lambda value: _is_text(value, rf"0|(
 # The types by a pattern of their keys. ``machine_share`` knows TiKV's pools, and its sizes of memory and disks.
 _OF_TIKV: Final = {
     r"storage\.api-version|(?:rocksdb|raftdb)\.max-open-files": _NUMBER,
-    r"raftstore\.(?:raft-(?:min-|max-)?election-timeout-ticks|clean-stale-ranges-tick)": _NUMBER,
+    r"raftstore\.(?:raft-(?:min-|max-)?election-timeout-ticks|raft-heartbeat-ticks|clean-stale-ranges-tick)": _NUMBER,
     r"raftstore\.(?:raft-log-gc-count|max-apply-unpersisted-log)-limit": _NUMBER,
     r"storage\.enable-ttl|rocksdb\.titan\.enabled|(?:in-memory-engine|resolved-ts)\.enable": _BOOLEAN,
     r"readpool\.unified\.auto-adjust-pool-size": _BOOLEAN,

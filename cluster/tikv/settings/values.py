@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -46,6 +47,11 @@ def table_with(key: str, value: Any) -> dict[str, Any]:
     """Return the settings that have only this key."""
     name, dot, rest = key.partition(".")
     return {name: table_with(rest, value) if dot else value}
+
+
+def table_of(values: Table) -> dict[str, Any]:
+    """Return the settings that have these keys."""
+    return functools.reduce(laid_over, (table_with(key, value) for key, value in values.items()), {})
 
 
 def duration_ms(settings: Table, key: str, default: str) -> int:

@@ -15,10 +15,18 @@ from quorumquake.cluster.tikv.setup.layout import plain_settings, replicas_of
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv.setup.store_labels import describe_labels, labels_beside
 from quorumquake.harness.config.deployment import Deployment
+from quorumquake.harness.config.server_settings import settings_of_role
+from quorumquake.harness.config.toml_file import parse_toml, toml_value
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, escaped
 from quorumquake.harness.records.stalls.bound import Timers
 
 _OF_LEASES: Final = ("raft-base-tick-interval", "raft-election-timeout-ticks", "raft-store-max-leader-lease")
+
+
+def _on_node(refusal: str, node: str) -> str:
+    what, colon, advice = refusal.partition(": ")
+    return f"{what} in {node}{colon}{advice}"
 
 
 class ClusterSetup(StoreSetup):
@@ -75,8 +83,18 @@ class ClusterSetup(StoreSetup):
 
     def why_refused(self) -> str:
         """Return what TiKV would refuse in the settings of some store; empty if we know of nothing."""
-        own = (f"{why} in {node}" for node in self._own_settings() if (why := self.of_node(node).why_refused()))
+        own = (_on_node(why, node) for node in self._own_settings() if (why := self.of_node(node).why_refused()))
         return super().why_refused() or next(own, "")
+
+    def require_set_in_force(self) -> None:
+        """Raise a UsageError if another option, or a need of the run, would override a value of ``--set``."""
+        for node, role in (("kv1", "tikv"), ("pd1", "pd")):
+            given = settings_of_role(self._options.set, role)
+            in_file = parse_toml(self.config_of_node(node, role), "the configuration") if given else {}
+            for key, value in given.items():
+                if (other := value_at(in_file, key)) != value:
+                    why = self.why_added(key) or "another option or key decides it"
+                    raise UsageError(f"omit --set {role}.{key}: this run needs {toml_value(other)}, because {why}")
 
     def why_no_drift(self) -> str:
         """Return why clocks must not drift, such as a store with its own settings for leases or elections."""
@@ -109,7 +127,7 @@ class ClusterSetup(StoreSetup):
     def _notes_on_topology(self, topology: Deployment) -> list[str]:
         options = self._options
         notes = list(map(escaped, topology.notes))
-        for role, file in (("tikv", options.kv_config), ("pd", options.pd_config)):
+        for role, file in (("tikv", options.kv_config), ("pd", options.pd_config or "--set")):
             in_force = plain_settings(options, role)
             keys = [
                 key for key, value in each_setting(getattr(topology, role)) if value_at(in_force, key, value) != value

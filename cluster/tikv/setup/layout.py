@@ -17,8 +17,9 @@ from quorumquake.cluster.tikv.settings.auto_sync import AUTO_SYNC, has_mode
 from quorumquake.cluster.tikv.settings.disk_size import with_reserve
 from quorumquake.cluster.tikv.settings.leases import settings_for_tick
 from quorumquake.cluster.tikv.settings.machine_share import without_machine
-from quorumquake.cluster.tikv.settings.values import laid_over, value_at
+from quorumquake.cluster.tikv.settings.values import laid_over, table_of, value_at
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -147,7 +148,7 @@ def config_of(
         layers = [*store_layers(options).values(), parse_toml("\n".join(on_top), "the added settings")]
     else:
         layers = [_pd_layer(options)]
-    if fitted is None and not any(layers) and not options.topology:
+    if fitted is None and not any(layers) and not options.topology and not options.set:
         return _plain_config(options, role)
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
 
@@ -158,13 +159,13 @@ def config_of(
 def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     """Return the settings in a server's configuration file, the user's or else ours, before options override any.
 
-    With a topology, the user's file lies over its settings. Raises like ``config_of``.
+    With a topology, the user's file lies over its settings. PD's settings include those of ``--set``; a store has them
+    in ``store_layers``. Raises like ``config_of``.
     """
     name = options.pd_config if role == "pd" else options.kv_config
     below = getattr(options.topology, role) if options.topology else {}
-    if options.topology and not name:
-        return dict(below)
-    return laid_over(below, parse_toml(_plain_config(options, role), name))
+    settings = laid_over(below, {} if options.topology and not name else parse_toml(_plain_config(options, role), name))
+    return laid_over(settings, table_of(settings_of_role(options.set, role))) if role == "pd" else settings
 
 
 def replicas_of(options: DockerOptions) -> int:
@@ -185,6 +186,8 @@ def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
         layers["--small-limits"] = functools.reduce(
             laid_over, (limits[limit] for limit in options.small_limits.split(","))
         )
+    if given := settings_of_role(options.set, "tikv"):
+        layers["--set"] = table_of(given)
     return layers
 
 

@@ -18,12 +18,13 @@ from quorumquake.cluster.tikv.settings.machine_share import FEWEST_THREADS, for_
 from quorumquake.cluster.tikv.settings.outages import SHORT_DOWN_TIME, STORE_DOWN_TIME, replacement_timers
 from quorumquake.cluster.tikv.settings.refused import why_refused
 from quorumquake.cluster.tikv.settings.timers import timers_of
-from quorumquake.cluster.tikv.settings.values import Table, as_lines, each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.settings.values import Table, as_lines, each_setting, laid_over, table_of, value_at
 from quorumquake.cluster.tikv.settings.varied import LOG_LIMIT, SHORT_LOG, UNPERSISTED_LIMIT, can_vary, draw_settings
 from quorumquake.cluster.tikv.setup.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.setup.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.setup.release_notices import bug_notices, limit_notices, settings_against_bugs
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import QuorumquakeError
@@ -94,6 +95,11 @@ class StoreSetup:
         return plain_settings(self._options, "tikv") if self._options.files_of("tikv") else {}
 
     @functools.cached_property
+    def _set(self) -> dict[str, Any]:
+        """The TiKV settings of ``--set``, by their keys."""
+        return settings_of_role(self._options.set, "tikv")
+
+    @functools.cached_property
     def _chosen(self) -> Table:
         """The TiKV settings of the user's file or else ours, with the overrides of options such as ``--deep``."""
         layers = store_layers(self._options).values()
@@ -102,7 +108,7 @@ class StoreSetup:
     @functools.cached_property
     def _fitted(self) -> dict[str, Fitted]:
         """The user's settings by role, with paths, addresses and logs that fit a cluster in Docker."""
-        of_pd = plain_settings(self._options, "pd") if self._options.files_of("pd") else {}
+        of_pd = plain_settings(self._options, "pd") if self._options.sources_of("pd") else {}
         return {"tikv": fit_settings("tikv", self._given), "pd": fit_settings("pd", of_pd)}
 
     def config(self, role: str, labels: Table | None = None) -> bytes:
@@ -141,6 +147,10 @@ class StoreSetup:
         """Return what TiKV would refuse in these settings; empty if we know of nothing."""
         return why_refused(self._chosen, self.version)
 
+    def why_added(self, key: str) -> str:
+        """Return why the run adds this key to the stores' settings; empty if it does not."""
+        return next((why for why, settings in self._additions.items() if key in settings), "")
+
     def why_no_drift(self) -> str:
         """Return why clock drift would make the stores' leader leases unsafe; empty if it would not.
 
@@ -157,7 +167,7 @@ class StoreSetup:
         """Return the random TiKV settings for ``--vary-settings`` as lines of TOML; empty without that option."""
         if self._needs.seed is None:
             return []
-        given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
+        given = laid_over(laid_over(self._given, table_of(self._set)), {"storage": self._chosen.get("storage", {})})
         has_short_log = value_at(self._chosen, LOG_LIMIT) == SHORT_LOG
         drawn = draw_settings(
             self._needs.seed,
@@ -166,7 +176,7 @@ class StoreSetup:
             has_outages=self._needs.outages,
         )
         fixed = {key for settings in self._overrides_of_checks.values() for key in settings}
-        drawn = {key: value for key, value in drawn.items() if key not in fixed}
+        drawn = {key: value for key, value in drawn.items() if key not in fixed and key not in self._set}
         if self._options.topology:
             drawn = {key: value for key, value in drawn.items() if not is_pool(key) or value >= FEWEST_THREADS}
         return as_lines({key: value for key, value in drawn.items() if can_vary(self.version, key)})
@@ -195,7 +205,7 @@ class StoreSetup:
             if self._given or len(settings) < _LONG_LIST  # the report lists them all
         ]
         notes += [f"{option} changes keys of {file}: {', '.join(keys)}" for option, keys in self.overridden().items()]
-        pd_file = self._options.files_of("pd")
+        pd_file = self._options.sources_of("pd")
         for role, name in (("tikv", file), ("pd", pd_file)):
             reasons = self._fitted[role].by_reason().items()
             notes += [f"changed in {name}, because {why}: {', '.join(changes)}" for why, changes in reasons]
@@ -218,7 +228,7 @@ class StoreSetup:
         notes = []
         if keys := [key for key in replacement_timers(self._chosen) if value_at(self._given, key) is not None]:
             notes.append(f"the outage replaces the values in {options.files_of('tikv')} of {', '.join(keys)}")
-        if pd_file := options.files_of("pd"):
+        if pd_file := options.sources_of("pd"):
             notes.append(f'the outage overrides {pd_file} with {STORE_DOWN_TIME} = "{SHORT_DOWN_TIME}"')
         return notes
 
@@ -241,7 +251,8 @@ class StoreSetup:
     @property
     def _avoids_bugs(self) -> bool:
         """Whether the harness turns off a default with a known bug: in the user's settings only on request."""
-        return not self._options.files_of("tikv") or (self._needs.only_new and self._lacks(UNPERSISTED_LIMIT))
+        is_ours = not self._options.files_of("tikv") and UNPERSISTED_LIMIT not in self._set
+        return is_ours or (self._needs.only_new and self._lacks(UNPERSISTED_LIMIT))
 
     @property
     def _overrides_of_checks(self) -> dict[str, dict[str, Any]]:
@@ -264,7 +275,9 @@ class StoreSetup:
     def _additions_to_file(self) -> dict[str, dict[str, Any]]:
         """Return the additions that only a user's file needs, because our own configuration has them already."""
         found = for_open_files(self._chosen, self._find_limits)
-        found |= for_write_buffers(self._chosen, {} if self._options.topology else self._given)
+        found |= for_write_buffers(
+            self._chosen, laid_over({} if self._options.topology else self._given, table_of(self._set))
+        )
         if not self._options.disks:  # such disks are as large as needed
             found |= for_free_space(self._chosen, self._options.kv, self._find_limits)
         if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from quorumquake.harness.core.text import listed
 
-WITH_SETTINGS: Final = ("topology", "kv-config", "pd-config")
-WITH_STORE_SETTINGS: Final = ("topology", "kv-config")
+WITH_SETTINGS: Final = ("topology", "kv-config", "pd-config", "set")
+WITH_STORE_SETTINGS: Final = ("topology", "kv-config", "set")
 WITH_REPLICAS: Final = ("topology", "kv", "pd-config")  # they decide how many replicas there are
 _OF_OPTIONS: Final = {
     "rounds with small limits": WITH_SETTINGS,

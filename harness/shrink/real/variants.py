@@ -51,6 +51,7 @@ _WITHOUT_SETTING: Final = {
     "small-limits": "",
     "kv-config": "",
     "pd-config": "",
+    "set": (),
     "value-size": NONE,
     "change-feed": False,
     "deep": False,

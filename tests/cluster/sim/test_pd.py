@@ -7,7 +7,7 @@ from typing import Any
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
-from quorumquake.cluster.sim.pd import PdMember
+from quorumquake.cluster.sim.pd import RAFT_CONFIG, PdMember
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
@@ -21,7 +21,7 @@ class Pd:
         streams = Streams(seed)
         self.loop = VirtualLoop()
         self.network = SimNetwork(self.loop, streams)
-        self.members = {name: PdMember(name, self.network, MEMBERS) for name in MEMBERS}
+        self.members = {name: PdMember(name, self.network, MEMBERS, RAFT_CONFIG) for name in MEMBERS}
         self.asker = SimNode("kv1", self.loop)
         self.network.add(self.asker)
         self.asker.start()

@@ -10,7 +10,7 @@ from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.raft import MINORITY_LEADER, UNSYNCED_LOG, WALL_CLOCK_LEASE
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
-from quorumquake.cluster.sim.peer import Latches
+from quorumquake.cluster.sim.peer import RAFT_CONFIG, Latches
 from quorumquake.cluster.sim.raft_messages import InstallSnapshot
 from quorumquake.cluster.sim.region_machine import SplitEntry
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -47,7 +47,7 @@ class World:
     def __init__(self, seed=1):
         self.loop = VirtualLoop()
         self.network = SimNetwork(self.loop, Streams(seed))
-        self.stores = {name: TikvServer(name, self.network, ("pd1", "pd2")) for name in NAMES}
+        self.stores = {name: TikvServer(name, self.network, ("pd1", "pd2"), RAFT_CONFIG) for name in NAMES}
         self.pd = [FakePd(name, self.loop, "pd2") for name in ("pd1", "pd2")]
         self.client = SimNode("client", self.loop)
         for store in self.stores.values():

@@ -13,7 +13,14 @@ from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.pd import TSO_FALLBACK
 from quorumquake.cluster.sim.network import RpcError, SimNetwork
 from quorumquake.cluster.sim.node import SimNode
-from quorumquake.cluster.sim.pd import MAX_LOGICAL, SAVE_INTERVAL_MS, PdMember, TimestampOracle, first_physical
+from quorumquake.cluster.sim.pd import (
+    MAX_LOGICAL,
+    RAFT_CONFIG,
+    SAVE_INTERVAL_MS,
+    PdMember,
+    TimestampOracle,
+    first_physical,
+)
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
@@ -111,7 +118,7 @@ class Pd:
         self.seen: set[int] = set()
         self.fallbacks: list[tuple[int, int]] = []
         self.leaders: set[str] = set()
-        self.members = [PdMember(name, self.network, MEMBERS) for name in MEMBERS]
+        self.members = [PdMember(name, self.network, MEMBERS, RAFT_CONFIG) for name in MEMBERS]
         for member in self.members:
             member.start()
         for i in range(3):
