@@ -99,6 +99,7 @@ nav:
       - reference/faults.md
       - reference/schedule.md
       - reference/disks.md
+      - reference/slow-servers.md
       - reference/requests.md
       - reference/driver-protocol.md
       - reference/raft.md

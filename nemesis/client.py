@@ -296,7 +296,7 @@ class NemesisClient:
         active = await self._begin(fault, plan["id"])
         situation = await self._situation(active, ends_at)
         try:
-            async with asyncio.timeout(fault.timeout_s(self._topology) * self._timeout_factor):
+            async with asyncio.timeout(fault.timeout_s(self._topology) * self._timeout_factor + fault.waits_s(plan)):
                 targets, evidence = await fault.perform(plan, situation)
         except Exception:
             await self._undo_leftovers(active)  # after a cancellation, heal_all does this
@@ -307,7 +307,10 @@ class NemesisClient:
         return targets, evidence
 
     async def _restart(self, active: ActiveFault, node: str, *, graceful: bool = False) -> Evidence:
-        """Kill a node for an instant fault, or stop it if ``graceful``; restart it and return the evidence."""
+        """Kill a node for an instant fault, or stop it if ``graceful``; restart it and return the evidence.
+
+        The node's effects of an enclosing ``_under`` end after its start.
+        """
         effects = [Dead(node, graceful=graceful)]
         self._write_to_journal(active, effects)
         stopped = await self._active.inject(active, effects)
@@ -322,10 +325,8 @@ class NemesisClient:
         if not effects:
             yield Evidence(verified=True)
             return
-        outer_entry = self._entries.get(active.id)
         outer_effects = list(active.effects)
-        self._write_to_journal(active, [*outer_effects, *effects])
-        self._mark_undone(outer_entry)  # the new entry has its effects
+        self._write_to_journal(active, effects)
         evidence = await self._active.inject(active, effects)
         for effect in outer_effects:
             await self._active.remove(active, effect)
@@ -360,9 +361,12 @@ class NemesisClient:
         return evidence
 
     def _write_to_journal(self, fault: ActiveFault, effects: Sequence[Effect]) -> None:
+        """Replace the fault's entry by one with its effects in force and these further ones."""
         if self._journal is not None:
-            undo = {"effects": msgspec.to_builtins(effects)}
+            earlier = self._entries.get(fault.id)
+            undo = {"effects": msgspec.to_builtins([*fault.effects, *effects])}
             self._entries[fault.id] = self._journal.begin(fault.kind, undo)
+            self._mark_undone(earlier)
 
     def _mark_undone(self, entry: int | None) -> None:
         if self._journal is not None and entry is not None:

@@ -237,6 +237,10 @@ class InstantFault(Fault):
         """Return the time limit of ``perform``. The nemesis multiplies it by ``Situation.timeout_factor``."""
         return INSTANT_FAULT_S
 
+    def waits_s(self, plan: FaultParams) -> float:  # noqa: ARG002
+        """Return what a plan adds to that limit, for waits that have limits of their own."""
+        return 0.0
+
     @abstractmethod
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Carry out the fault; return its targets and the evidence.

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api.leader_moves import EVICT_S, RETURN_S, LeaderMoves
+from quorumquake.harness.config.option_types import FLAG
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import NodeEffect, Stage
-from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault
+from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_targets
 
@@ -25,7 +28,10 @@ POLL_S: Final = 0.2
 
 
 class RollingRestart(InstantFault):
-    """Nodes restart one after another, all if there is time. Each must serve again before the next one stops."""
+    """Nodes restart one after another, all if there is time. Each must serve again before the next one stops.
+
+    With ``move_leaders``, PD's leader first resigns, and a store first loses its leaders.
+    """
 
     kind = "rolling-restart"
     wording = ("rolling restart", "rolling restarts")
@@ -34,6 +40,7 @@ class RollingRestart(InstantFault):
     exclusive = True
     real_ms = 40_000  # for one node
     recovery_ms = (4_000, 8_000)
+    parameters = (Parameter("move_leaders", FLAG),)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the order in which the nodes restart."""
@@ -41,7 +48,10 @@ class RollingRestart(InstantFault):
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's targets. If it names none, all nodes restart."""
-        return complete_targets({"on": "all", **given}, topology)
+        plan = self.with_parameters(given, topology, complete_targets({"on": "all", **given}, topology))
+        if plan.get("move_leaders") and not topology.pds:
+            raise UsageError("move_leaders needs a cluster with PD, which moves the leaders")
+        return plan
 
     def exclusive_ms(self, topology: Topology) -> int:
         """Return the usual time for restarting all nodes, in which the schedule plans no other fault."""
@@ -50,6 +60,10 @@ class RollingRestart(InstantFault):
     def timeout_s(self, topology: Topology) -> float:
         """Return the time limit for restarting all nodes."""
         return NODE_S * len(topology.servers)
+
+    def waits_s(self, plan: FaultParams) -> float:
+        """Return the longest time for leaders to leave and to return."""
+        return (EVICT_S + RETURN_S) * len(plan["nodes"]) if plan.get("move_leaders") else 0.0
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Restart the plan's nodes one by one; return the restarted nodes and the evidence.
@@ -67,20 +81,53 @@ class RollingRestart(InstantFault):
             peers = situation.topology.peers(node)
             if restarted and began + slowest_s.get(peers, self.real_ms / 1000) > situation.ends_at:
                 break
-            restarted[node] = await _restart(situation, node)
+            restarted[node] = await _restart(situation, node, moves_leaders=plan.get("move_leaders", False))
             slowest_s[peers] = max(slowest_s.get(peers, 0.0), clock.time() - began)
         measured = {node: evidence.measured for node, evidence in restarted.items()}
         return list(restarted), Evidence(all(each.verified for each in restarted.values()), measured)
 
 
-async def _restart(situation: Situation, node: str) -> Evidence:
+class Evicted(NodeEffect, frozen=True):
+    """PD moves all leaders away from a store, and gives it none."""
+
+    acts_on = "leaders"
+    stage = Stage.SCHEDULERS
+
+    async def apply(self, faults: Faults) -> Evidence:
+        """Begin the eviction."""
+        return await cast("LeaderMoves", faults).evict_leaders(self.node, on=True)
+
+    async def undo(self, faults: Faults) -> Evidence:
+        """End the eviction."""
+        return await cast("LeaderMoves", faults).evict_leaders(self.node, on=False)
+
+
+async def _restart_without_leaders(situation: Situation, node: str) -> Evidence:
+    """Restart a node as an upgrade does. A store stops even if leaders are left; the evidence has their number."""
+    moves = cast("LeaderMoves", situation.faults)
+    if node in situation.topology.pds:
+        resigned = await moves.resign(node)
+        restarted = await situation.restart(node, graceful=True)
+        measured = {"resigned": resigned.measured} if resigned.measured else {}
+        return Evidence(resigned.verified and restarted.verified, measured | restarted.measured)
+    async with situation.under([Evicted(node)]) as evicted:
+        if not evicted.verified:
+            raise NotApplicable(f"PD does not evict the leaders of {node}")
+        measured = {**evicted.measured, "leaders_left": await moves.await_eviction(node)}
+        restarted = await situation.restart(node, graceful=True)
+    measured["leaders_back"] = await moves.await_leaders(node, measured["leaders_before"])
+    return Evidence(restarted.verified, measured | restarted.measured)
+
+
+async def _restart(situation: Situation, node: str, *, moves_leaders: bool) -> Evidence:
     """Restart a node gracefully, wait for stable leaders, and return the evidence of the restart.
 
     It is verified even if the leaders stay unstable, because other faults may cause that.
     """
     await situation.faults.look()
     led = len(situation.faults.leaders())
-    evidence = await situation.restart(node, graceful=True)
+    restart = _restart_without_leaders(situation, node) if moves_leaders else situation.restart(node, graceful=True)
+    evidence = await restart
     if not led and not situation.topology.pds:  # this cluster has no leaders to wait for
         return evidence
     stable_s = PD_STABLE_S if node in situation.topology.pds else STABLE_S

@@ -21,6 +21,7 @@ from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
+from quorumquake.cluster.tikv.pd.leader_moves import PdLeaderMoves
 from quorumquake.cluster.tikv.pd.operations import PdFaults
 from quorumquake.cluster.tikv.pd.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
 from quorumquake.cluster.tikv.pd.two_sites import lead_in_first_site, place_in_sites
@@ -61,7 +62,8 @@ class TikvCluster(HostCluster):
         super().__init__(hosts, TikvProfile(self.api, self.meter), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
         self.client_links = ClientLinks()
-        self.faults = CombinedFaults(self.servers, self.networks, self.client_links, self.pd)
+        self.leader_moves = PdLeaderMoves(self.api, self.pd, self.servers)
+        self.faults = CombinedFaults(self.servers, self.networks, self.client_links, self.pd, self.leader_moves)
         self.facts: dict[str, Any] = {}
         self._client = client
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -24,14 +24,10 @@ from quorumquake.cluster.tikv.setup.versions import ProgramVersion, RunOnce, rea
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import START_S
 
-EVICT_S: Final = 600.0  # for the leaders to leave a store, which then stops in any case: TiUP's --transfer-timeout
-RETURN_S: Final = 400.0  # for two thirds of them to return, as in TiUP
-UNCHANGED_S: Final = 10.0  # without a leader that returns, after which PD seems content
 LOADED_S: Final = 120.0  # for a member of PD to load the regions, as in TiUP
 SERVE_S: Final = float(START_S)  # for the new server to start, and for PD to see it at work
 LEAST_SERVE_S: Final = 10.0  # of that for PD, because the start may take long
 WHOLE_S: Final = 30.0  # for all replicas to catch up
-UNDO_S: Final = 10.0  # to remove the scheduler
 
 
 class NodeUpgrades:
@@ -54,6 +50,7 @@ class NodeUpgrades:
         self._servers = cluster.servers
         self._pd = cluster.pd
         self._api = cluster.api
+        self._moves = cluster.leader_moves
         self._replace = replace
 
     async def prepare(self, layout: ClusterLayout, run: RunOnce) -> dict[str, Any]:
@@ -100,15 +97,12 @@ class NodeUpgrades:
         parts = _Parts()
         measured: dict[str, Any] = {"seconds": parts.seconds, "image": self.images[node.host.role]}
         if node.host.role == "pd":
-            await self._resign(name)
+            if not (await self._moves.resign(name)).verified:
+                raise EnvironmentFailure(f"{name} still leads PD")
             parts.end("move leaders")
             await self._swap(node, parts)
         else:
-            measured["leaders_before"] = await self._count_leaders(node)
-            async with self._without_leaders(node) as left:
-                measured["leaders_left"] = left
-                parts.end("move leaders")
-                await self._swap(node, parts)
+            measured |= await self._swap_without_leaders(node, parts)
         expected = str(self.versions[node.host.role])
 
         def is_new(found: str) -> bool:
@@ -124,7 +118,7 @@ class NodeUpgrades:
             measured["unready"] = unready
         parts.end("catch up")
         if node.host.role != "pd":
-            measured["leaders_back"] = await self._await_leaders(node, measured["leaders_before"])
+            measured["leaders_back"] = await self._moves.await_leaders(name, measured["leaders_before"])
             parts.end("leaders return")
         return Evidence(verified=True, measured=measured)
 
@@ -135,62 +129,18 @@ class NodeUpgrades:
             return f"{node.name} has not loaded the regions"
         return await until_pd(self.why_not_now, lambda found: not found, WHOLE_S) or ""
 
-    async def _await_leaders(self, node: Server, before: int) -> int:
-        """Wait until a store leads two thirds as many regions as before, or no more return; return their number.
-
-        TiUP does this only from 200 leaders on, which a cluster for tests never has.
-        """
-        most = 0
-        since = time.monotonic()
-
-        def is_over(count: int) -> bool:
-            nonlocal most, since
-            if count > most:
-                most = count
-                since = time.monotonic()
-            return count >= before * 2 // 3 or time.monotonic() - since >= UNCHANGED_S
-
-        found = await until_pd(lambda: self._count_leaders(node), is_over, RETURN_S)
-        return most if found is None else found
-
-    async def _count_leaders(self, node: Server, *, movable: bool = False) -> int:
-        """Count the regions that a store leads; with ``movable`` only those that another store could lead."""
-        stores = {each.id for each in await self._api.stores() if each.address == node.host_port}
-        led = [region for region in await self._api.regions() if region.leader in stores]
-        idle = sum(number for store, number in (await self._api.preloaded()).leaders.items() if store in stores)
-        if idle and movable and await self._api.replicas() == 1:
-            idle = 0
-        return idle + sum(len(region.stores) > 1 or not movable for region in led)
-
-    async def _resign(self, name: str) -> None:
-        """Let another member of PD lead, if there is one."""
-        if len(self._servers.of("pd")) > 1 and await self._api.leader() == name:
-            evidence = await self._pd.transfer_pd_leader()
-            if not evidence.verified:
-                raise EnvironmentFailure(f"{name} still leads PD")
-
-    @contextlib.asynccontextmanager
-    async def _without_leaders(self, node: Server) -> AsyncIterator[int]:
-        """Let a store lead no region while the block runs. Yields how many it still leads; -1 if PD does not say."""
-        stores = await self._api.stores()
-        store = next((each.id for each in stores if each.address == node.host_port), None)
-        if store is None:
-            raise EnvironmentFailure(f"PD does not know {node.name}")
-        if len(stores) == 1:
-            yield len(await self._api.regions()) + (await self._api.preloaded()).leaders.get(store, 0)
-            return
-
-        async def is_free() -> bool:
-            await self._api.stop_evicting(store)
-            return True
-
+    async def _swap_without_leaders(self, node: Server, parts: _Parts) -> dict[str, Any]:
+        """Swap a store while PD evicts its leaders; return how many it had before, and when it stopped."""
         try:
-            await self._api.evict_leaders(store)
-            await until_pd(lambda: self._count_leaders(node, movable=True), lambda count: not count, EVICT_S)
-            left = await until_pd(lambda: self._count_leaders(node), lambda _: True, UNDO_S)
-            yield -1 if left is None else left
+            evicted = await self._moves.evict_leaders(node.name, on=True)
+            if not evicted.verified:
+                raise EnvironmentFailure(f"PD does not evict the leaders of {node.name}")
+            left = await self._moves.await_eviction(node.name)
+            parts.end("move leaders")
+            await self._swap(node, parts)
         finally:
-            await until_pd(is_free, bool, UNDO_S)
+            await self._moves.evict_leaders(node.name, on=False)
+        return {**evicted.measured, "leaders_left": left}
 
     async def _swap(self, node: Server, parts: _Parts) -> None:
         """Stop the old server, and start the new release on its files. ``parts`` records how long both steps take."""

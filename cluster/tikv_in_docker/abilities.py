@@ -166,10 +166,11 @@ class ClusterWithAbilities(ContainerCluster):
     async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
         """Describe the faults that are still in force on the nodes, including packet delays and failpoints."""
         found = await super().residue(least_ms) + (await self.delays.residue() if self.shares_machine else [])
-        return found + await self._slow.residue() + await self.failpoints.residue()
+        found += await self._slow.residue() + await self.failpoints.residue()
+        return found or await self.leader_moves.residue()  # under other faults, PD may not answer
 
     async def heal(self) -> list[str]:
         """Undo all faults on the nodes, including packet delays and failpoints; return what could not be undone."""
         failures = await self._slow.clear()
         failures += (await self.delays.clear() if self.shares_machine else []) + await super().heal()
-        return failures + await self.failpoints.clear()
+        return failures + await self.failpoints.clear() + await self.leader_moves.clear()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -79,6 +80,21 @@ class DockerLikeFaults(SimFaults):
 
     async def readmit(self, node: str) -> Evidence:
         return self._disk(f"{node} is retired", on=False)
+
+    async def resign(self, member):
+        return Evidence(verified=True, measured={"before": member})
+
+    async def evict_leaders(self, store, *, on):
+        assert self._nodes[store].alive
+        self._disk(f"{store} is evicted", on)
+        return Evidence(verified=True, measured={"leaders_before": 3} if on else {})
+
+    async def await_eviction(self, store):
+        await asyncio.sleep(500)
+        return 1
+
+    async def await_leaders(self, store, before):
+        return 0 if f"{store} is evicted" in self.disks else before
 
     async def shuffle(self, what: str, on: bool) -> Evidence:
         (self.shuffled.add if on else self.shuffled.discard)(what)

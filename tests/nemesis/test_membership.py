@@ -11,8 +11,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.effects.base import reconcile
-from quorumquake.nemesis.journal_healing import effects_in
-from quorumquake.nemesis.membership_faults import NODE_S, STABLE_S, RollingRestart
+from quorumquake.nemesis.journal_healing import effects_in, heal_from_journal
+from quorumquake.nemesis.membership_faults import NODE_S, STABLE_S, Evicted, RollingRestart
 from quorumquake.nemesis.situation import Topology
 
 NODES = ["kv2", "pd1", "kv1"]
@@ -87,6 +87,42 @@ def test_the_journal_names_the_node_that_is_down(docker_like, tmp_path):
     assert named == [[Dead("pd1", graceful=True)]]
     assert open_entries(path) == []
     journal.close()
+
+
+def test_a_store_is_evicted_from_before_its_stop_until_after_its_start(docker_like, tmp_path):
+    path = tmp_path / "faults.journal"
+    journal = Journal(path)
+    seen = []
+
+    def look():
+        seen.append(([effects_in(entry) for entry in open_entries(path)], sorted(docker_like.faults.disks)))
+
+    docker_like.servers["kv1"].on_kill = docker_like.servers["kv1"].on_start = look
+    done = docker_like.run(docker_like.nemesis(journal).do("rolling-restart", **ROLL, move_leaders=True))
+    journal.close()
+    assert done.error is None
+    assert seen == [([[Evicted("kv1"), Dead("kv1", graceful=True)]], ["kv1 is evicted"])] * 2
+    measured = done.value["evidence"]["measured"]
+    assert [measured["kv1"][f"leaders_{when}"] for when in ("before", "left", "back")] == [3, 1, 3]
+    assert measured["pd1"]["resigned"] == {"before": "pd1"}
+    assert docker_like.abnormal() == open_entries(path) == []
+
+
+def test_the_journal_ends_the_eviction_of_a_harness_that_died(docker_like, tmp_path):
+    path = tmp_path / "faults.journal"
+    journal = Journal(path)
+
+    async def main():
+        task = asyncio.ensure_future(docker_like.nemesis(journal).do("rolling-restart", **ROLL, move_leaders=True))
+        await asyncio.sleep(1)
+        task.cancel()
+        await asyncio.wait([task])
+        assert docker_like.abnormal() == ["kv2 is evicted"]
+        await heal_from_journal(open_entries(path), docker_like.faults, journal.undone)
+
+    docker_like.run(main())
+    journal.close()
+    assert docker_like.abnormal() == open_entries(path) == []
 
 
 def test_a_rolling_restart_skips_nodes_that_are_down(docker_like):

@@ -454,9 +454,16 @@ class PdApi:
         await self._ask("POST", "/schedulers", {"name": _EVICT, "store_id": store_id})
 
     async def stop_evicting(self, store_id: int) -> None:
-        """Undo ``evict_leaders``, so that the store may lead again. It must be the only evicted store."""
-        if _EVICT in await self.schedulers():
-            await self._ask("DELETE", f"/schedulers/{_EVICT}-{store_id}")
+        """Undo ``evict_leaders``, so that the store may lead again."""
+        await self._ask("DELETE", f"/schedulers/{_EVICT}-{store_id}")
+
+    async def evicted_stores(self) -> list[int]:
+        """Return the stores of ``evict_leaders``."""
+        if not (schedulers := await self.schedulers()):
+            raise PdError("PD's leader has not started its schedulers yet")
+        if _EVICT not in schedulers:
+            return []
+        return [int(store) for store in (await self._ask("GET", f"/scheduler-config/{_EVICT}/list"))["store-id-ranges"]]
 
     async def schedulers(self) -> list[str]:
         """Return the running schedulers."""

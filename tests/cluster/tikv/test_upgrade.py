@@ -12,6 +12,7 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv import upgrade as module
+from quorumquake.cluster.tikv.pd import leader_moves
 from quorumquake.cluster.tikv.pd.api import MemberInfo, PdRegion, Preloaded, StoreInfo
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv.setup.versions import ProgramVersion
@@ -48,6 +49,8 @@ class FakeCluster:
         self.evicts = self.balances = self.loads = True  # whether PD moves leaders away, and back; loads the regions
         self.failing: dict[str, ServerExit] = {}
         self.servers = self.pd = self.api = self.exits = self
+        self.evicted: list[int] = []
+        self.leader_moves = leader_moves.PdLeaderMoves(self, self, self)
         self.upgrades = NodeUpgrades(self, "v2", self.replace)
         self.upgrades.images = {"pd": "pd:v2", "tikv": "kv:v2"}
         self.upgrades.versions = {"pd": ProgramVersion("v2.0.0"), "tikv": ProgramVersion("2.0.0")}
@@ -121,7 +124,11 @@ class FakeCluster:
     async def preloaded(self) -> Preloaded:
         return Preloaded()
 
+    async def evicted_stores(self) -> list[int]:
+        return self.evicted
+
     async def evict_leaders(self, store_id: int) -> None:
+        self.evicted.append(store_id)
         await self._do(f"evict {store_id}")
         self.before = self.leaders
         if self.evicts:
@@ -129,6 +136,7 @@ class FakeCluster:
 
     async def stop_evicting(self, store_id: int) -> None:
         await self._do(f"stop evicting {store_id}")
+        self.evicted.remove(store_id)
         if self.balances and self.calls[-2].startswith("start"):
             asyncio.get_running_loop().call_later(0.05, setattr, self, "leaders", self.before)
 
@@ -172,7 +180,7 @@ def test_a_step_says_what_it_waited_for_in_vain(monkeypatch, node, lacking, limi
     cluster = FakeCluster()
     cluster.leaders = [1, 1, 1, 2]
     setattr(cluster, lacking, False)
-    monkeypatch.setattr(module, limit, 0.05)
+    monkeypatch.setattr(module if lacking == "loads" else leader_moves, limit, 0.05)
     evidence = asyncio.run(cluster.upgrades.upgrade(node))
     assert evidence.verified
     assert left.items() <= evidence.measured.items()
