@@ -226,6 +226,9 @@ def _remarks_on_state(started: Started, ended: Ended) -> list[str]:
     if ended.readmitted:
         stores = printable(listed(ended.readmitted), 100)
         found.append(f"The drill ended the eviction of {stores}; PD would have kept it up for its recovery-duration.")
+    if ended.leaderless:
+        stores = printable(listed(ended.leaderless), 100)
+        found.append(f"No leader had returned to {stores} when the row ended, so failed after may be too low.")
     if ended.whole is None and ended.why_not_whole:
         found.append(f"Whole again is unknown: {printable(ended.why_not_whole, 300)}.")
     if ended.why_unsettled and ended.why_unsettled != ended.why_not_whole:

@@ -8,6 +8,7 @@ from typing import Final
 
 import numpy as np
 
+from quorumquake.checkers.drill.after_repair import LONGEST_CURVE_S
 from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.drill.outages import SHORTEST, Outage
 from quorumquake.harness.core.arrays import Longs
@@ -24,7 +25,6 @@ _LEAST_IDLE: Final = 0.1
 _MOST_HARNESS: Final = 0.9
 _LEAST_PATIENCE_NS: Final = 250 * MILLISECOND
 _CURVE_BEFORE_S: Final = 5
-_CURVE_S: Final = 3600
 
 
 class Load:
@@ -64,10 +64,10 @@ class Load:
 
         Each of the ``outages`` must be that of a single region.
         """
-        before_s = _CURVE_BEFORE_S + min(lead_ns // SECOND, _CURVE_S)
+        before_s = _CURVE_BEFORE_S + min(lead_ns // SECOND, LONGEST_CURVE_S)
         shown = self._due_in(start - before_s * SECOND, end)
         points = []
-        for at in range(-before_s, min((end - start) // SECOND, _CURVE_S)):
+        for at in range(-before_s, min((end - start) // SECOND, LONGEST_CURVE_S)):
             begin = start + at * SECOND
             begun = shown.where((shown.due >= begin) & (shown.due < begin + SECOND))
             took = (begun.end - begun.due)[begun.is_ok]

@@ -35,9 +35,10 @@ from quorumquake.reports.terminal.console import as_json, show
 
 # A smaller difference is never relevant. Every loss of B is relevant, unless A has lost transfers too.
 _FLOORS: Final = {"in-doubt": 5.0, "down": 1.0, "reads-down": 1.0, "failed": 0.02, "slow": 0.02, "whole-again": 2.0}
+_FLOORS["failed-after"] = 0.05  # ten seconds have few payments
 _FLOOR_OF_LOSS: Final = 5.0
 _GROW_WITH_LOAD: Final = ("lost", "in-doubt")
-_GROW_WITH_TIME: Final = ("in-doubt", "failed", "slow", "whole-again")
+_GROW_WITH_TIME: Final = ("in-doubt", "failed", "slow", "whole-again", "failed-after")
 _OWN_LENGTH: Final = ("rolling-restart", "upgrade")  # these last as long as the servers need
 _SAME_LENGTH: Final = 0.15  # the share by which the measured lengths of a fault may differ
 _FIRST_TO_LAST: Final[tuple[Judgement, ...]] = ("worse", "better", "more-repeats", "unknown", "equal")

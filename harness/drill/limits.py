@@ -29,8 +29,9 @@ _PREDICATES: Final = {  # by column: what a failure did, with a place for the fi
     "failed": "made {} of the payments fail",
     "slow": "had a p99 of {}",
     "whole-again": "took {} until the replicas were whole again",
+    "failed-after": "made {} of the payments fail in the worst ten seconds after its repair",
 }
-_OF_PLANNED_STARTS: Final = ("failed", "slow")  # a payment that the harness begins late counts in these
+_OF_PLANNED_STARTS: Final = ("failed", "slow", "failed-after")  # a payment that the harness begins late counts in these
 _WORST_FIRST: Final = ("broken", "unknown", "holds")
 _DIGITS: Final = 12  # 7 % is not exactly 7 / 100
 

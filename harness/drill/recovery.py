@@ -8,6 +8,7 @@ from typing import Final
 from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout, Watch
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.catch_up import CatchUp, find_silent, replicas_on
+from quorumquake.harness.drill.returning_leaders import ReturningLeaders
 from quorumquake.harness.drill.service import ServiceLevel
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.entries import Ended
@@ -31,6 +32,7 @@ class Recovery:
         self._members = [node.name for node in run.cluster.nodes if node.role == PD]
         self._may_readmit = run.features.spec.cluster_choice.owned
         self._silent: dict[str, str] = {}
+        self._usual_leaders: set[str] = set()
 
     async def before_baseline(self) -> str:
         """Wait until PD reports a healthy cluster. Return the problem that remains at the time limit, if any."""
@@ -40,6 +42,8 @@ class Recovery:
             await self._pause(_POLL_NS)
         nodes = [node.name for node in self._run.cluster.nodes]
         self._silent = await find_silent(replicas_on(nodes, self._members, self._watch), self._lookout)
+        if not self._run.cluster.deterministic:  # the simulated PD moves no leader back
+            self._usual_leaders = set(self._watch.regions_led())
         return why_not
 
     async def after(self, failure: str, nodes: Sequence[str], repair: tuple[int, int], *, is_last: bool) -> Ended:
@@ -50,6 +54,7 @@ class Recovery:
         clock = self._clock
         catch_up = CatchUp(nodes, self._members, self._watch, self._lookout, clock, since=repair[0])
         blind = next((f"{node} reveals no replica: {self._silent[node]}" for node in nodes if node in self._silent), "")
+        leaders = ReturningLeaders([node for node in nodes if node in self._usual_leaders], self._watch)
         readmitted: list[str] = []
         has_said = False
         while True:
@@ -59,10 +64,11 @@ class Recovery:
             if not why_not and not is_last:
                 readmitted += await self._readmit()
                 why_not = self._why_pd_is_not_back()
-            if not why_not or clock.now() >= repair[1] + LIMIT_NS:
+            if (not why_not and leaders.is_over(clock.now())) or clock.now() >= repair[1] + LIMIT_NS:
                 stores = list(dict.fromkeys(store for store in readmitted if store not in self._watch.evicted))
-                return Ended(clock.now(), failure, catch_up.whole, blind or catch_up.why_not, why_not, stores)
-            if not has_said and clock.now() >= repair[1] + _PATIENCE_NS:
+                why_not_whole = blind or catch_up.why_not
+                return Ended(clock.now(), failure, catch_up.whole, why_not_whole, why_not, stores, leaders.leaderless())
+            if why_not and not has_said and clock.now() >= repair[1] + _PATIENCE_NS:
                 has_said = True
                 self._run.watcher.say(f"waiting up to {LIMIT_NS // SECOND} s after {failure}, because {why_not}")
             await self._pause(_POLL_NS if catch_up.why_not else SECOND)

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 from markupsafe import Markup
 
+from quorumquake.checkers.drill.after_repair import STRETCH_S, worst_stretch
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.drill.disasters import DISASTERS
@@ -84,6 +85,7 @@ def _facts(row: Row) -> dict[str, str]:
         "failed": _failed(row.service),
         "slow": _slow(row.service),
         "whole again": f"{bounds(whole.least, whole.most)} after the repair" if whole else UNKNOWN,
+        "failed after": _failed_after(row),
     }
     return {name: fact for name, fact in facts.items() if fact}
 
@@ -125,6 +127,17 @@ def _failed(service: Service | None) -> str:
         return UNKNOWN
     not_begun = f"; {service.not_begun:,} of these could not even begin" if service.not_begun else ""
     return f"{service.failed:,} of {count(service.due, 'payment')}{not_begun}"
+
+
+def _failed_after(row: Row) -> str:
+    worst = worst_stretch(row)
+    if worst is None:
+        return UNKNOWN
+    watched = f"the {row.curve[-1].at + 1 - int(row.lasted or 0)} s that were watched"
+    if not worst.failed:
+        return f"none in {watched}"
+    when = f"from {worst.after} s to {worst.after + STRETCH_S} s after the repair"
+    return f"{worst.failed:,} of {count(worst.due, 'payment')} {when}, the worst of {watched}"
 
 
 def _slow(service: Service | None) -> str:

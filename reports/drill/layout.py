@@ -14,13 +14,13 @@ WIDTH: Final = COLUMNS
 _GAPS: Final = (3, 2, 1)
 
 
-def aligned(rows: Sequence[Sequence[str]], left: Sequence[int] = (0,)) -> list[str]:
+def aligned(rows: Sequence[Sequence[str]], left: Sequence[int] = (0,), least_gap: int = 1) -> list[str]:
     """Return a line for each row. The columns with the numbers in ``left`` are aligned left, and the others right.
 
     The gaps shrink before the table gets wider than a screen. No cell is ever cut.
     """
     right = set(range(len(rows[0]))).difference(left)
-    tables = [table_lines(rows, right=right, gap=gap) for gap in _GAPS]
+    tables = [table_lines(rows, right=right, gap=gap) for gap in _GAPS if gap >= least_gap]
     return next((lines for lines in tables if max(map(len, lines)) <= WIDTH), tables[-1])
 
 

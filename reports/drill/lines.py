@@ -38,6 +38,11 @@ class Cell:
     tone: Literal["", "bad", "unknown"] = ""
     is_partial: bool = False
 
+    @property
+    def with_part(self) -> str:
+        """The figure, with its part in brackets."""
+        return f"{self.text} ({self.part})" if self.part else self.text
+
 
 @dataclass(frozen=True)
 class Line:

@@ -45,6 +45,7 @@ COLUMNS: Final = {
     "failed": Column("failed", "share"),
     "slow": Column("slow (p99)", "seconds"),
     "whole-again": Column("whole again", "seconds"),
+    "failed-after": Column("failed after", "share"),
 }
 
 

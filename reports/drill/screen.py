@@ -28,8 +28,8 @@ from quorumquake.reports.terminal.text_page import Page
 
 SIMULATION: Final = "These seconds are those of a simulation, and say nothing about a real TiKV."
 _HEADS: Final = (
-    ("", "", "in", "writes", "reads", "", "slow", "whole"),
-    ("failure", "lost", "doubt", "down", "down", "failed", "(p99)", "again"),
+    ("", "", "in", "writes", "reads", "", "slow", "whole", "failed"),
+    ("failure", "lost", "doubt", "down", "down", "failed", "(p99)", "again", "after"),
 )
 _REMARKS: Final = 5  # the page has all
 _NAME: Final = 20  # characters
@@ -64,28 +64,38 @@ def drill_screen(result: DrillResult) -> str:
 
 def _add_table(page: Page, lines: Sequence[Line]) -> None:
     names = [printable(line.name, _NAME) + ("*" if line.remarks else "") for line in lines]
-    rows: list[Sequence[str]] = list(_HEADS)
-    for name, line in zip(names, lines, strict=True):
-        cells = list(line.cells.values()) or [Cell()] * (len(_HEADS[0]) - 1)
-        rows.append([name, *(f"{cell.text} ({cell.part})" if cell.part else cell.text for cell in cells)])
-        rows.append(["", *(cell.spread for cell in cells)])
-    texts = aligned(rows)
+    texts = aligned(_table_rows(names, lines), least_gap=2)  # figures have spaces in them
+    has_names_above = max(map(len, texts)) > WIDTH
+    if has_names_above:
+        texts = aligned(_table_rows([""] * len(lines), lines))
     for text in texts[:2]:
         page.line(text, "dim")
     margin = max(map(len, names)) + 2
     before = ""
-    for line, figures, ranges in zip(lines, texts[2::2], texts[3::2], strict=True):
+    for name, line, figures, ranges in zip(names, lines, texts[2::2], texts[3::2], strict=True):
         reason = _reason(line)
         is_repeated = reason == before and not line.cells
         words = fit(f"{line.state}: as above" if is_repeated else reason, WIDTH - margin, 2) if reason else []
         before = reason
+        if line.cells and has_names_above:
+            page.line(name)
         if line.cells:
             page.line(figures, "red" if line.cells["lost"].tone == "bad" else "")
         if ranges:
             page.line(ranges, "dim")
         for number, text in enumerate(words):
-            start = "" if number or line.cells else figures
+            start = "" if number or line.cells else name
             page.line(start.ljust(margin) + text, "dim" if line.state == NOT_RUN else "yellow")
+
+
+def _table_rows(names: Sequence[str], lines: Sequence[Line]) -> list[Sequence[str]]:
+    """Return the two rows of the head, and then the figures and the ranges of each line."""
+    rows: list[Sequence[str]] = list(_HEADS)
+    for name, line in zip(names, lines, strict=True):
+        cells = list(line.cells.values()) or [Cell()] * len(COLUMNS)
+        rows.append([name, *(cell.with_part for cell in cells)])
+        rows.append(["", *(cell.spread for cell in cells)])
+    return rows
 
 
 def _reason(line: Line) -> str:

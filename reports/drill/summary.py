@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from statistics import median
 
+from quorumquake.checkers.drill.after_repair import worst_stretch
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.table import FAILURES, Down, Row, Transfers
@@ -21,6 +22,9 @@ def figure_of(row: Row, column: str) -> Figure | None:
         return Figure(down.seconds.least, down.seconds.most if down.state in ("none", "failover") else None)
     if column == "whole-again":
         return row.whole_again and Figure(row.whole_again.least, row.whole_again.most)
+    if column == "failed-after":
+        worst = worst_stretch(row)
+        return worst and Figure(worst.share, worst.share)
     service = row.service
     exact = {
         "lost": row.lost and row.lost.count,

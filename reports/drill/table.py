@@ -36,6 +36,10 @@ HEADS: Final = {
         "The time from the repair until every copy of the data was up to date. Until then, a second failure can do"
         " more harm."
     )),
+    "failed-after": ("Failed after", "", (
+        "The share of the payments that were not confirmed in the worst ten seconds after the repair, while the"
+        " repaired servers caught up and took their work back."
+    )),
 }  # fmt: skip
 
 

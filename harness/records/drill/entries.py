@@ -102,6 +102,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
         why_not_whole: why ``whole`` is None, as a phrase.
         why_unsettled: why the baseline is not back, as a phrase; empty if it is.
         readmitted: the slow stores whose eviction the drill has ended. PD would have kept them evicted much longer.
+        leaderless: the repaired stores that led regions in the baseline, and lead none yet.
     """
 
     time: int
@@ -110,6 +111,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
     why_not_whole: str = ""
     why_unsettled: str = ""
     readmitted: list[str] = []
+    leaderless: list[str] = []
 
 
 class Skipped(msgspec.Struct, frozen=True, tag="skipped"):

@@ -5,13 +5,18 @@ from pathlib import Path
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.result import planned_result, with_repeats
-from quorumquake.harness.records.drill.table import Down, Row, Seconds, Service, Table, Transfers
+from quorumquake.harness.records.drill.table import Down, Row, Second, Seconds, Service, Table, Transfers
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.drill.result import Repeat
 
 SKIPPED = Row("disk-full", "skipped", "it needs disks")
 SPOILT = Row("pd-dies", "unknown", "the cluster had not recovered")
+
+
+def curve(*failing, end=70):
+    """Return a curve of 20 payments a second, half of which fail in these seconds."""
+    return [Second(at, 20, 10 if at in failing else 20, 0.01, 0) for at in range(-5, end)]
 
 
 def row(failure="store-dies", down=(10, 10.5), state="failover", lost=0, **changes):
@@ -23,6 +28,7 @@ def row(failure="store-dies", down=(10, 10.5), state="failover", lost=0, **chang
         "reads_down": Down("none", Seconds(0, 0.3)),
         "service": Service(100, 7, 0, 0.01, 0.2),
         "whole_again": Seconds(4, 4.5),
+        "curve": curve(),
     }
     return Row(failure, "measured", **fields | changes)
 

@@ -107,11 +107,11 @@ def judgements(comparison):
 
 
 def test_a_worse_figure_fails_and_the_changed_setting_is_named():
-    old = drill(*[repeat(row(), SKIPPED)] * 5)
-    new = drill(*[repeat(row(down=(20, 20.5)), SKIPPED)] * 5, latency=3)
+    old = drill(*[repeat(row(), SKIPPED)] * 6)
+    new = drill(*[repeat(row(down=(20, 20.5)), SKIPPED)] * 6, latency=3)
     comparison = compared(old, new)
     assert comparison.code == ExitCode.ANOMALY
-    assert Counter(judgements(comparison).values()) == {"worse": 1, "equal": 6}
+    assert Counter(judgements(comparison).values()) == {"worse": 1, "equal": 7}
     assert [compared.judgement for compared in comparison.rows] == ["worse", "unknown"]
     assert [(setting.name, setting.b) for setting in comparison.settings] == [("--latency", "3")]
     assert (compared(new, old).code, compared(new, old).rows[0].judgement) == (ExitCode.VALID, "better")
@@ -139,7 +139,7 @@ def test_what_is_missing_is_not_equal():
     ("other", "words", "unjudged"),
     [
         (repeat(row(), payments=200), "loads differ", {"in-doubt"}),
-        (repeat(row(lasted=20)), "failure times differ", {"in-doubt", "failed", "slow", "whole-again"}),
+        (repeat(row(lasted=20)), "failure times differ", {"in-doubt", "failed", "slow", "whole-again", "failed-after"}),
     ],
 )
 def test_other_loads_and_failure_times_are_named_and_blame_no_cluster(other, words, unjudged):

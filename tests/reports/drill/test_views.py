@@ -44,6 +44,7 @@ def cells(screen: str, name: str, below: int = 0) -> list[str]:
     """Return the cells of a failure's line on the screen, or of a line below it."""
     lines = screen.splitlines()
     at = next(number for number, line in enumerate(lines) if line.startswith(name))
+    at += lines[at] == name  # in a wide table, the name has a line of its own
     return re.split(r"\s{2,}", lines[at + below])[1:]
 
 
@@ -95,11 +96,18 @@ def test_the_screen_has_every_state_of_a_row():
     assert cells(screen, "store-cut-off")[:3] == ["3 (1,234)", "12 (5)", "13 s"]
     assert cells(screen, "slow-network")[2] == "none"
     assert cells(screen, "slow-syncs")[2] == "< 3.2 s"  # so long an outage could have gone unseen
-    assert cells(screen, "starved-cpu*")[2:] == ["unknown", "unknown", "100 %", "unknown", "unknown"]
+    assert cells(screen, "starved-cpu*")[2:] == ["unknown", "unknown", "100 %", "unknown", "unknown", "0 %"]
     assert cells(screen, "disk-full")[2:4] == ["> 61 s", "none"]
     assert cells(screen, "pd-dies") == ["unknown: the fault was not verified"]
     assert cells(screen, "zone-lost") == ["not run: the cluster has no zones"]
     assert all(words in screen for words in ("10 % idle", "disk-hangs had 32 s", "runs/drill/report.html"))
+
+
+def test_the_longest_name_and_wide_figures_fit_80_columns():
+    wide = {"lost": Transfers(300, 12345), "in_doubt": Transfers(120, 9), "committed": Transfers(110, 9)}
+    screen = drill_screen(result([table(row("rolling-restart", failover(114, 26), remarks=["Busy."], **wide))]))
+    assert max(map(len, screen.splitlines())) <= 80
+    assert cells(screen, "rolling-restart*")[:3] == ["300 (12,345)", "120 (110)", "127 \N{PLUS-MINUS SIGN}13 s"]
 
 
 def test_a_sound_drill_fits_one_screen():
