@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from quorumquake.cluster.api.drill import Watch
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.drill.watch import Watch
 
 LIMIT_NS: Final = 20 * SECOND  # two heartbeats of a store, by which PD learns that it can take leaders
 REST_NS: Final = 5 * SECOND  # without a move of a leader
