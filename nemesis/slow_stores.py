@@ -1,8 +1,9 @@
-"""A store is slow, but goes on serving: each of its syncs takes longer, or it gets little CPU time."""
+"""A store or a member of PD is slow: each of its syncs takes longer, or it gets little CPU time."""
 
 from __future__ import annotations
 
-from typing import Final, cast
+from collections.abc import Mapping
+from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU, CpuShares, Syncs
@@ -12,7 +13,7 @@ from quorumquake.nemesis.effects import Harm, NodeEffect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
-from quorumquake.nemesis.targets import FaultParams
+from quorumquake.nemesis.targets import FaultParams, complete_targets, find_available_targets
 
 DELAY_MS: Final = (2, 5, 10, 20, 50)
 PERCENT: Final = (2, 5, 10)  # of one core
@@ -62,32 +63,46 @@ class Starved(_SlowStoreEffect, frozen=True):
         return await cast("CpuShares", faults).limit_cpu(self.node, 0)
 
 
-class DiskLatency(StoreFault):
-    """Each sync of a store takes some milliseconds longer."""
+class _SlowServer(StoreFault):
+    """A fault that is drawn for stores, but that a scenario may also aim at members of PD."""
+
+    aims_at = (("region-leader", 2), ("one", 1))
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values."""
+        return self.with_parameters(given, topology, complete_targets(given, topology))
+
+    def running_targets(self, plan: FaultParams, situation: Situation) -> list[str]:
+        """Return the targets that run, or else another server. PD never stands in for a store."""
+        if set(plan["nodes"]).isdisjoint(situation.topology.pds):
+            return self.running_stores(plan, situation)
+        return find_available_targets(plan, situation, situation.down)
+
+
+class DiskLatency(_SlowServer):
+    """Each sync of a server takes longer."""
 
     kind = "disk-latency"
     wording = ("period of slow syncs", "periods of slow syncs")
     needs = (DELAY_SYNCS,)
-    aims_at = (("region-leader", 2), ("one", 1))
-    parameters = (Parameter("delay_ms", whole_number(1, 1_000), 10),)
+    parameters = (Parameter("delay_ms", whole_number(1, 10_000), 10),)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target store and the delay."""
         return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAY_MS)}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return an effect for each target store that runs."""
-        targets = self.running_stores(plan, situation)
+        """Return an effect for each target that runs."""
+        targets = self.running_targets(plan, situation)
         return Injection(targets, [SyncsDelayed(node, plan["delay_ms"]) for node in targets])
 
 
-class CpuStarve(StoreFault):
-    """A store gets only a small share of one core."""
+class CpuStarve(_SlowServer):
+    """A server gets only a small share of one core."""
 
     kind = "cpu-starve"
     wording = ("period without enough CPU", "periods without enough CPU")
     needs = (LIMIT_CPU,)
-    aims_at = DiskLatency.aims_at
     slows = True
     parameters = (Parameter("percent", whole_number(1, 100), 5),)
 
@@ -96,6 +111,6 @@ class CpuStarve(StoreFault):
         return {**super().draw(stream, topology), "percent": stream.choice(PERCENT)}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return an effect for each target store that runs."""
-        targets = self.running_stores(plan, situation)
+        """Return an effect for each target that runs."""
+        targets = self.running_targets(plan, situation)
         return Injection(targets, [Starved(node, plan["percent"]) for node in targets])

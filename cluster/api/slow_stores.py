@@ -1,4 +1,4 @@
-"""The abilities to make a store slow, while it goes on serving."""
+"""The abilities to make a store or a member of PD slow, while it goes on serving."""
 
 from __future__ import annotations
 

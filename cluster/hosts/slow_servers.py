@@ -69,18 +69,18 @@ class SlowServers:
 
     async def delay_syncs(self, node: str, delay_ms: int) -> Evidence:
         """Delay each sync of a server; verified by timing the delay of its own syncs."""
-        return await self._change(DELAY_SYNCS, node, delay_ms)
+        return await self._change(DELAY_SYNCS, node, delay_ms, _PROOF_S + delay_ms / 1000)
 
     async def limit_cpu(self, node: str, percent: int) -> Evidence:
         """Limit the CPU time of a server; verified when the kernel has held it back."""
-        return await self._change(LIMIT_CPU, node, percent)
+        return await self._change(LIMIT_CPU, node, percent, _PROOF_S)
 
-    async def _change(self, name: str, node: str, amount: int) -> Evidence:
+    async def _change(self, name: str, node: str, amount: int, proof_s: float) -> Evidence:
         sort = _SORTS[name]
         measured = await self._slowdowns.pop((name, node)).end() if (name, node) in self._slowdowns else {}
         if amount:
             begun = self._slowdowns[name, node] = _Slowdown(self._servers[node], sort.brake_of, amount)
-            proof = await until(begun.measure, lambda found: found.verified, _PROOF_S, _PROOF_PAUSE_S)
+            proof = await until(begun.measure, lambda found: found.verified, proof_s, _PROOF_PAUSE_S)
             return Evidence(proof.verified, {sort.unit: amount, **proof.measured})
         left = await self._in_force(sort, node, removes=True)
         return Evidence(not left, {sort.unit: left, **measured})
@@ -126,7 +126,7 @@ class SlowServers:
     async def _find_all(self) -> list[tuple[_Sort, str, int]]:
         found = []
         for sort in (each for each in _SORTS.values() if not self._why_not and not each.why_not()):
-            for server in self._servers.of("tikv"):
+            for server in self._servers:
                 with contextlib.suppress(EnvironmentFailure):  # such a server cannot have got the fault either
                     if amount := await self._in_force(sort, server.name):
                         found.append((sort, server.name, amount))

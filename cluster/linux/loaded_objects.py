@@ -66,6 +66,11 @@ class LoadedObject:
         """Return whether an address lies in the code of this object."""
         return any(each.flags & _EXECUTABLE and each.start <= address < each.end for each in self._loaded)
 
+    def first_code(self, most: int) -> tuple[int, bytes]:
+        """Return the address of its code, and at most so many of the first bytes."""
+        code = next(segment for segment in self._loaded if segment.flags & _EXECUTABLE)
+        return code.start, self._read(code.start, min(most, code.end - code.start))
+
     def unused_room(self, size: int, *, for_code: bool) -> int | None:
         """Return the address of so many bytes between the end of a segment and that of its page; None if none has."""
         for segment in self._loaded if for_code else self._loaded[-1:]:  # the loader makes other data read-only

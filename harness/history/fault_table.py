@@ -183,11 +183,11 @@ TABLE: Final = (
                 variants={"full": "{nodes} had no space for backups {when}",
                           "slow": "{nodes} wrote backups slowly {when}"}),
     ], is_explored=False, weight=20),
-    NemesisRow("disk-latency", "each sync of a store takes some milliseconds longer", [
-        KindRow("disk-latency", "slow_stores", "{nodes} had slow syncs {when}"),
+    NemesisRow("disk-latency", "each sync of a server takes longer", [
+        KindRow("disk-latency", "slow_stores", "{nodes} had slow syncs {when}", excuses=_HANGS),
     ], is_explored=False),
-    NemesisRow("cpu-starve", "a store gets only a small share of a core", [
-        KindRow("cpu-starve", "slow_stores", "{nodes} {was} starved of CPU {when}"),
+    NemesisRow("cpu-starve", "a server gets only a small share of a core", [
+        KindRow("cpu-starve", "slow_stores", "{nodes} {was} starved of CPU {when}", excuses=_HANGS),
     ], is_explored=False),
 )  # fmt: skip
 

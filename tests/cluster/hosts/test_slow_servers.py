@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import secrets
+import select
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -16,7 +18,7 @@ from quorumquake.cluster.linux.cpu_limit import CpuLimit, why_no_cpu_limit
 from quorumquake.cluster.linux.sync_delay import SyncDelay, why_no_sync_delay
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import until
-from tests.support.needs import missing
+from tests.support.needs import GO_ENVIRONMENT, missing, need_go
 
 pytestmark = pytest.mark.long
 
@@ -47,22 +49,51 @@ while True:
         except OSError as error:
             print(*(min(timed(sync) for _ in range(3)) for sync in (os.fsync, os.fdatasync)), error.errno, flush=True)
 """
+# The same in Go, on one processor. For a line "c", it collects garbage and answers without a sync.
+GO_SERVER = """
+package main
+
+import ("fmt"; "io"; "net"; "os"; "runtime"; "runtime/pprof"; "syscall"; "time")
+
+func main() {
+    runtime.GOMAXPROCS(1)
+    pprof.StartCPUProfile(io.Discard)
+    file, _ := os.Create(os.Args[0] + ".data")
+    timed := func(sync func(int) error) (least float64) {
+        for try := range 3 {
+            began := time.Now()
+            sync(998)
+            if ms := 1000 * time.Since(began).Seconds(); try == 0 || ms < least { least = ms }
+        }
+        return
+    }
+    listener, _ := net.Listen("tcp", "127.0.0.1:0")
+    fmt.Println(listener.Addr().(*net.TCPAddr).Port)
+    go func() { for { if file.Sync() != nil { os.Exit(1) }; time.Sleep(5 * time.Millisecond) } }()
+    for line := []byte{0}; ; {
+        if _, err := os.Stdin.Read(line); err != nil { listener.Close(); return }
+        if line[0] == 'c' { runtime.GC(); fmt.Println("collected"); continue }
+        fmt.Println(timed(syscall.Fsync), timed(syscall.Fdatasync), int(syscall.Fsync(999).(syscall.Errno)))
+    }
+}
+"""
+PYTHON = (sys.executable, "-IS", "-c", SERVER)
 DELAY_MS = 40
 
 
 class Store:
     """Implements ``Host`` as far as these faults need it."""
 
-    role, address = "tikv", "127.0.0.1"
+    address = "127.0.0.1"
 
-    def __init__(self, name, *arguments):
+    def __init__(self, name, *command):
         self.name = name
-        self._arguments = arguments
+        self.role = "pd" if name.startswith("pd") else "tikv"
+        self._command = command
         self.start()
 
     def start(self):
-        command = [sys.executable, "-IS", "-c", SERVER, *self._arguments]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        self.process = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         self.port = int(self.process.stdout.readline())
 
     def kill(self):
@@ -96,10 +127,20 @@ def slow_servers(*stores):
     return SlowServers(Servers(stores, ServerProfile(), None))
 
 
-def test_the_syncs_of_one_store_are_slow_until_the_fault_ends_even_after_a_restart(start):
+@pytest.fixture(scope="module")
+def go_server(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("go")
+    (folder / "server.go").write_text(GO_SERVER)
+    subprocess.run([need_go(), "build", "server.go"], cwd=folder, env=GO_ENVIRONMENT, check=True)
+    return folder / "server"
+
+
+@pytest.mark.parametrize("language", ["c", "go"])
+def test_the_syncs_of_one_server_are_slow_until_the_fault_ends_even_after_a_restart(start, request, language):
     if reason := why_no_sync_delay():
         missing(reason)
-    target, other = start("kv1"), start("kv2")
+    command = PYTHON if language == "c" else [request.getfixturevalue("go_server")]
+    target, other = start("kv1", *command), start("kv2", *command)
     slow = slow_servers(target, other)
 
     async def main():
@@ -123,6 +164,25 @@ def test_the_syncs_of_one_store_are_slow_until_the_fault_ends_even_after_a_resta
     asyncio.run(main())
 
 
+def test_go_goes_on_while_a_sync_sleeps_and_another_process_wakes_that_sync(start, go_server):
+    if reason := why_no_sync_delay():
+        missing(reason)
+    member = start("pd1", go_server)
+    hour_ms = 3_600_000
+    SyncDelay(member.process.pid).set(hour_ms)  # this harness dies
+    heir = slow_servers(member)
+    assert asyncio.run(heir.residue()) == [f"each sync of pd1 takes {hour_ms} ms longer"]
+    member.process.stdin.write(b"c\n")
+    assert member.process.stdout.readline() == b"collected\n"
+    assert not select.select([member.process.stdout], [], [], 0.3)[0]
+
+    member.process.send_signal(signal.SIGSTOP)
+    assert asyncio.run(heir.clear()) == asyncio.run(heir.residue()) == []
+    member.process.send_signal(signal.SIGCONT)
+    assert select.select([member.process.stdout], [], [], 60)[0]
+    assert float(member.process.stdout.readline().split()[1]) < DELAY_MS
+
+
 @pytest.fixture
 def group():
     """A new control group that can limit the CPU."""
@@ -138,7 +198,7 @@ def group():
 def test_a_store_gets_its_share_and_another_process_undoes_both_faults(group, start):
     if reason := why_no_sync_delay():
         missing(reason)
-    store = start("kv1", "busy")
+    store = start("kv1", *PYTHON, "busy")
     pid = store.process.pid
     with pytest.raises(EnvironmentFailure, match="no control group of its own"):
         CpuLimit(pid)  # it is still in ours
