@@ -64,6 +64,11 @@ class Agenda:
         """Make all stops due."""
         self._stops = sorted((entry._replace(time=0) for entry in self._stops), key=_ORDER)
 
+    def drop_starts(self) -> None:
+        """Remove all starts."""
+        self._starts.clear()
+        self._queues.clear()
+
     def stop_by(self, time: int) -> None:
         """Move all later stops to this time."""
         self._stops = [each._replace(time=time) if each.time > time else each for each in self._stops]

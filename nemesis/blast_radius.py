@@ -76,7 +76,7 @@ def require_allowed(schedule: Schedule, file: HostsFile) -> None:
     _require_kinds(schedule, file)
     for fault in schedule.faults:
         if reason := _why_not(fault, file):
-            raise UsageError(f"fault {fault.id} ({fault.kind}): {reason}")
+            raise fault.refusal(reason)
 
 
 def _require_kinds(schedule: Schedule, file: HostsFile) -> None:

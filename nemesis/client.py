@@ -23,6 +23,7 @@ from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
+from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of, until
@@ -41,6 +42,7 @@ from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, To
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
+ROW_THREADS: Final = 16  # for the injections, repairs and waits of a drill's row that are under way at one time
 POLL_S: Final = 0.2
 REAL_TIMEOUT_FACTOR: Final = 5.0  # how much longer than in the simulation everything may take on a real cluster
 
@@ -121,8 +123,10 @@ class NemesisClient:
     @property
     def threads(self) -> int:
         """The number of nemesis operations that may run at a time: one for each kind, or written fault, and handler."""
-        lanes = {fault.id if self._keeps_times else fault.kind for fault in self._schedule.faults}
-        return max(1, len(lanes)) + len(self._others)
+        faults = self._schedule.faults
+        lanes = {fault.id if self._keeps_times else fault.kind for fault in faults if not fault.order}
+        steps = {fault.order.step for fault in faults if fault.order}  # the rounds of a step never overlap
+        return max(ROW_THREADS if self._schedule.drill else 1, len(lanes) + len(steps)) + len(self._others)
 
     def generator(self) -> ScheduleGenerator:
         """Return a generator of the scheduled faults. Its ``update`` must also receive the clients' operations."""
@@ -133,6 +137,16 @@ class NemesisClient:
             keeps_times=self._keeps_times,
             late_splits=LateSplits(self._schedule, self._topology),
             turn=self._turn,
+        )
+
+    def row(self, faults: Sequence[PlannedFault]) -> ScheduleGenerator:
+        """Return a generator of the completed faults of a drill's row."""
+        return ScheduleGenerator(
+            Schedule(tuple(faults)),
+            real=self._real,
+            one_at_a_time=self._hosts is not None,
+            keeps_times=True,
+            measured=True,
         )
 
     def further(self, schedule: Schedule) -> Generator:

@@ -18,7 +18,7 @@ from quorumquake.nemesis.outage_schedule import calm_ns
 from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.raft_triggers import Triggered
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.nemesis.schedule import Schedule, fault_title, fixed_times_of
+from quorumquake.nemesis.schedule import Schedule, fixed_times_of
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import AT_REGION, FaultParams
@@ -55,7 +55,7 @@ def scenario_notes(
             found += _on_earlier_faults(fault, schedule, in_turn=in_turn)
             if may_wait and FAULTS[fault.kind].recovery_ms:
                 found.append("it may wait for the clients to recover; `waits = false` keeps the times")
-        notes += [f"{fault_title(fault)}: {note}" for note in found]
+        notes += [f"{fault.title}: {note}" for note in found]
     return notes
 
 

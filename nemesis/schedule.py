@@ -16,7 +16,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.op import UPGRADE
-from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.planned import PlannedFault, WrittenPlan, exact_seconds
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import TABLE
@@ -26,6 +26,7 @@ from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.steps import in_order
 from quorumquake.nemesis.targets import FaultParams, describe_targets
 
 PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most faults
@@ -85,39 +86,37 @@ class Schedule(msgspec.Struct, frozen=True):
         """One line for each fault, for ``--dry-run``."""
         if self.drill:
             return self.drill.describe()
-        lines = [(fault.start, _describe(fault)) for fault in self.faults]
+        lines = [(fault.start, describe_fault(fault)) for fault in self.faults]
         if plan := self.upgrade:
             what = f"the next node, from {plan.old} to {plan.new}"
-            lines += [(start, f"{_seconds(start):>10}  {'':<13}  {UPGRADE:<15}  {what}") for start in plan.starts]
+            lines += [(start, f"{exact_seconds(start):>10}  {'':<13}  {UPGRADE:<15}  {what}") for start in plan.starts]
         return "\n".join(line for _, line in sorted(lines, key=lambda entry: entry[0]))
 
 
-def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_ns: int) -> Schedule:
+def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_ns: float = math.inf) -> Schedule:
     """Make the schedule of a scenario: check its faults, and add the parameters that are missing.
 
     Raises:
         UsageError: a fault is impossible on this cluster, or within this time.
     """
-    schedule = Schedule.of(faults, limit_ns)
+    schedule = Schedule.of(in_order(faults), limit_ns)
     completed = []
     for fault in schedule.faults:
         try:
-            completed.append(msgspec.structs.replace(fault, plan=_complete(fault, topology, limit_ns)))
+            plan = WrittenPlan(_complete(fault, topology, limit_ns), fault.place)
+            completed.append(msgspec.structs.replace(fault, plan=plan))
         except UsageError as error:
-            raise UsageError(f"{fault_title(fault)}: {error}") from None
+            raise fault.refusal(error) from None
     return Schedule(tuple(completed), limit_ns)
 
 
-def fault_title(fault: PlannedFault) -> str:
-    """Return the words by which a message names a fault of a scenario."""
-    return f"fault {fault.id} ({fault.kind} at {_seconds(fault.start)})"
-
-
-def _complete(fault: PlannedFault, topology: Topology, limit_ns: int) -> FaultParams:
+def _complete(fault: PlannedFault, topology: Topology, limit_ns: float) -> FaultParams:
     if fault.kind not in FAULTS:
         raise unknown_name("kind of fault", fault.kind, FAULTS)
     if max(fault.start, fault.stop) > limit_ns:
-        raise UsageError(f"it ends at {_seconds(fault.stop)}, but the time limit is {_seconds(limit_ns)}")
+        raise UsageError(
+            f"it ends at {exact_seconds(fault.stop)}, but the time limit is {exact_seconds(int(limit_ns))}"
+        )
     kind = FAULTS[fault.kind]
     if isinstance(kind, LastingFault) != (fault.duration > 0):
         raise UsageError("it needs a duration" if fault.duration <= 0 else _why_no_duration(kind, fault.duration))
@@ -139,22 +138,19 @@ def _why_no_duration(kind: Fault, duration_ns: int) -> str:
     return f"it takes its length from {name}: write `{name} = {duration_ns // MILLISECOND}` instead of `for`"
 
 
-def _describe(fault: PlannedFault) -> str:
-    duration = f"for {_seconds(fault.duration)}" if fault.duration else ""
+def describe_fault(fault: PlannedFault) -> str:
+    """Return the line of a fault in a plan."""
+    duration = f"for {exact_seconds(fault.duration)}" if fault.duration else ""
     details = [f"{name} {_text(value)}" for name, value in fault.plan.items() if name not in {"on", "nodes", "key"}]
     if "on" in fault.plan:
         details.insert(0, describe_targets(fault.plan))
     elif "key" in fault.plan:
         details.insert(0, f"key {fault.plan['key']}")
-    return f"{_seconds(fault.start):>10}  {duration:<13}  {fault.kind:<15}  {'; '.join(details)}".rstrip()
+    return f"{exact_seconds(fault.start):>10}  {duration:<13}  {fault.kind:<15}  {'; '.join(details)}".rstrip()
 
 
 def _text(value: Any) -> str:
     return ", ".join(map(str, value)) if isinstance(value, list) else str(value)
-
-
-def _seconds(ns: int) -> str:
-    return f"{ns // SECOND}.{ns % SECOND // MILLISECOND:03} s"
 
 
 def shortest_limit_ns(kinds: Sequence[str], topology: Topology) -> int:

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import Final
+
+from msgspec.structs import replace
 
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
-from quorumquake.harness.core.op import NEMESIS, Op
+from quorumquake.harness.core.op import NEMESIS, WAIT_FOR, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
-from quorumquake.nemesis.agenda import Agenda, LateSplits
+from quorumquake.nemesis.agenda import Agenda, AgendaEntry, LateSplits
 from quorumquake.nemesis.client_recovery import ClientRecovery
 from quorumquake.nemesis.fault import InstantFault
 from quorumquake.nemesis.membership_faults import StoreReplacement
@@ -19,10 +23,12 @@ from quorumquake.nemesis.outage_turn import OutageTurn
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, SHORTEST_NS
+from quorumquake.nemesis.steps import Moment, Steps, why_failed
 
 RETRY_NS: Final = 2 * SECOND
 MAX_ATTEMPTS: Final = 6
 MAX_ATTEMPTS_UNVERIFIED: Final = 30  # for a kind of which no fault was verified in this run
+MAX_REPAIRS: Final = 5  # attempts in a row of a drill
 POLL_NS: Final = 200 * MILLISECOND  # until an operation that has to wait is considered again
 PATIENCE_NS: Final = 30 * SECOND  # the longest wait for the clients to recover; an election takes 10 to 20 s
 CALM_WAIT_NS: Final = 15 * SECOND  # the longest that a fault waits for a calm cluster
@@ -49,6 +55,10 @@ class ScheduleGenerator:
 
     With ``keeps_times``, a person has written the faults. They then wait only for an outage, ``one_at_a_time`` and
     ``held``, and a lasting one is not tried again after its planned stop.
+    They may follow each other; see ``nemesis.steps``.
+
+    With ``measured`` besides, they are a row of a drill. Each has one attempt, and lasts from the moment when it is in
+    force; an outage has no calm. The first failure ends all of them, and becomes ``failure``.
 
     Set ``awaits_clients`` to False if the operations of the clients say nothing about the cluster's recovery.
 
@@ -63,6 +73,7 @@ class ScheduleGenerator:
         real: bool = False,
         one_at_a_time: bool = False,
         keeps_times: bool = False,
+        measured: bool = False,
         late_splits: LateSplits | None = None,
         turn: OutageTurn | None = None,
     ) -> None:
@@ -70,18 +81,20 @@ class ScheduleGenerator:
         self._late_splits = late_splits
         self._one_at_a_time = one_at_a_time
         self._keeps_times = keeps_times
+        self._measured = measured
+        self.failure = ""
         self.held = False
         self.skips_held = False
         self.awaits_clients = True
-        self._faults = {fault.id: fault for fault in schedule.faults}
+        self._faults: dict[int, PlannedFault] = {}  # those whose start is known
         self._limit = schedule.limit_ns
         self._agenda = Agenda(self._queue_of)
-        self._outages = {
-            fault.id: fault.start - self._turn.calm_ns for fault in schedule.faults if fault.kind in OUTAGE_KINDS
-        }  # when each is due
-        for fault in schedule.faults:
-            self._agenda.add(self._outages.get(fault.id, fault.start), fault.start_op())
-        self._attempts: dict[int, int] = {}
+        self._outages: dict[int, int] = {}  # when each is due
+        self._steps = Steps()
+        self._added: list[PlannedFault] = []
+        self._failed: set[int] = set()
+        self._plan(self._steps.add(schedule.faults, 0))
+        self._attempts: Counter[tuple[str, object]] = Counter()  # that have failed, by the key of the operation
         self._verified: set[str] = set()  # the kinds of which a fault was verified
         self._origin: int | None = None
         self._open: dict[tuple[str, object], tuple[Op, int]] = {}  # the operations under way, and when they began
@@ -92,6 +105,32 @@ class ScheduleGenerator:
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
         self._patience = min(PATIENCE_NS, min([self._limit, *self._outages.values()]) / 2 / max(len(disruptive), 1))
+
+    def add(self, faults: Sequence[PlannedFault]) -> None:
+        """Add completed faults with new ids and step numbers. Their times count from the next call of ``next``."""
+        self._added += faults
+
+    def _plan(self, faults: Iterable[PlannedFault]) -> None:
+        """Put the starts of these faults on the agenda, or their waits."""
+        for fault in faults:
+            self._faults[fault.id] = fault
+            if fault.kind in OUTAGE_KINDS and not self._measured:
+                self._outages[fault.id] = fault.start - self._turn.calm_ns
+            op = fault.wait_op() if fault.wait else fault.start_op()
+            self._agenda.add(self._outages.get(fault.id, fault.start), op)
+
+    def _reach(self, fault: PlannedFault, moment: Moment, now: int) -> None:
+        if fault.id not in self._failed:
+            self._plan(self._steps.reach(fault, moment, now))
+
+    def _fail(self, fault: PlannedFault, why: str) -> None:
+        """Keep the followers of a fault from starting. In a row of a drill, end all faults."""
+        self._failed.add(fault.id)
+        if self._measured:
+            self.failure = self.failure or f"{f'the step {fault.name}' if fault.name else fault.kind} {why}"
+            self._steps.drop()
+            self._agenda.drop_starts()
+            self.end_all()
 
     def _queue_of(self, op: Op) -> object:
         """Return the key of the queue in which ``op``, the start of a fault, waits until it may run.
@@ -109,6 +148,9 @@ class ScheduleGenerator:
             self._origin = ctx.time
             self._clients = ClientRecovery(sum(isinstance(thread, int) for thread in ctx.processes))
         now = ctx.time - self._origin
+        if self._added:
+            self._plan(self._steps.add(self._added, now))
+            self._added = []
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING
         due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
@@ -119,8 +161,7 @@ class ScheduleGenerator:
         for entry in sorted(due, key=lambda each: self._needs_calm(each.op)):  # a run can be valid without those
             op = entry.op
             if not self._must_wait(op, now):
-                self._agenda.remove(entry)
-                self._open[_key(op)] = (op, now)
+                self._begin(entry, now)
                 return self._with_delay(op, now).replace(time=ctx.time)
         if not self._agenda:
             return PENDING if self._open else None
@@ -128,6 +169,12 @@ class ScheduleGenerator:
         if following is None or (due and following > now + POLL_NS):
             following = now + POLL_NS
         return later(ctx, self._origin + following)
+
+    def _begin(self, entry: AgendaEntry, now: int) -> None:
+        self._agenda.remove(entry)
+        self._open[_key(entry.op)] = (entry.op, now)
+        if entry.op.f != WAIT_FOR:
+            self._reach(self._faults[entry.fault_id], "begun" if entry.is_start else "ending", now)
 
     def _with_delay(self, op: Op, now: int) -> Op:
         """Add ``LATE_MS`` to the start of a written fault that has missed its time. An outage follows its calm."""
@@ -139,7 +186,12 @@ class ScheduleGenerator:
     @property
     def is_quiet(self) -> bool:
         """Whether no fault is in force, and none starts or stops."""
-        return not self._open and not self._agenda.has_stops
+        return all(f == WAIT_FOR for f, _ in self._open) and not self._agenda.has_stops
+
+    @property
+    def is_done(self) -> bool:
+        """Whether no operation is left."""
+        return not (self._open or self._agenda or self._added)
 
     def end_all(self) -> None:
         """Let all faults in force end now."""
@@ -175,6 +227,8 @@ class ScheduleGenerator:
         return min(FAULTS[fault.kind].real_ms * MILLISECOND, self._limit / 2 - SHORTEST_NS)
 
     def _must_wait(self, op: Op, now: int) -> bool:
+        if op.f == WAIT_FOR:
+            return False
         if self._waits_for_namesake(op, now):
             return True
         if _is_stop(op):
@@ -186,8 +240,9 @@ class ScheduleGenerator:
     def _waits_for_namesake(self, op: Op, now: int) -> bool:
         """Whether ``op`` must follow an open operation with its name. Two instant faults would share their means."""
         began = [time for other, time in self._open.values() if other.f == op.f]
-        may_overlap = self._keeps_times and self._faults[op.value["id"]].duration > 0
-        return bool(began) and not (may_overlap and now - min(began) >= IN_ORDER_NS)
+        fault = self._faults[op.value["id"]]
+        may_overlap = self._keeps_times and fault.duration > 0
+        return bool(began) and not (may_overlap and (fault.wait or now - min(began) >= IN_ORDER_NS))
 
     def _waits_for_others(self, op: Op, now: int) -> bool:
         starting = [other for other, _ in self._open.values() if not _is_stop(other)]
@@ -217,7 +272,7 @@ class ScheduleGenerator:
 
     def _has_lasting(self) -> bool:
         """Whether a lasting fault starts, is in force or stops."""
-        is_changing = any(self._faults[op.value["id"]].duration for op, _ in self._open.values())
+        is_changing = any(self._faults[op.value["id"]].duration and op.f != WAIT_FOR for op, _ in self._open.values())
         return is_changing or self._agenda.has_stops
 
     def update(self, op: Op) -> None:
@@ -235,19 +290,27 @@ class ScheduleGenerator:
                 self._clients.disturb(now)
             if "evidence" in (op.value or {}):  # else it is the invocation
                 del self._open[_key(op)]
-                self._plan_follow_up(fault, current, began, op.replace(time=now))
+                done = op.replace(time=now)
+                if op.f == WAIT_FOR:
+                    self._after_wait(fault, done)
+                elif _is_stop(op):
+                    self._after_stop(fault, current, done)
+                else:
+                    self._after_start(fault, current, began, done)
 
-    def _plan_follow_up(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
-        """After a start, plan the stop, or another attempt if it failed. Repeat a stop that failed."""
+    def _after_wait(self, fault: PlannedFault, done: Op) -> None:
+        """Start the fault at once if its state has come about."""
+        if why := why_failed(done):
+            self._fail(fault, why)
+        elif not self.failure:
+            self._faults[fault.id] = replace(fault, start=done.time)
+            self._agenda.add(done.time, fault.start_op())
+
+    def _after_start(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
+        """Plan the stop and the followers, or another attempt if the start has failed."""
         again = done.time + RETRY_NS
         if not done.error:
             self._track_in_force(fault, done)
-        if _is_stop(done):
-            if done.error:
-                self._agenda.add(again, current, stop=True)
-            elif fault.id in self._outages:
-                self._turn.end()
-            return
         verified = bool(done.value["evidence"].get("verified"))
         if verified:
             self._verified.add(fault.kind)
@@ -255,8 +318,24 @@ class ScheduleGenerator:
             self._add_splits(self._late_splits.after(fault, done.time, verified=verified))
         if done.error and self._may_retry(fault, again):
             self._agenda.add(again, current)
-        elif fault.duration:
+            return
+        if why := why_failed(done):
+            self._fail(fault, why)
+        if fault.duration:
             self._agenda.add(self._stop_of(fault, began, done), fault.stop_op(), stop=True)
+        self._reach(fault, "in force" if fault.duration else "ended", done.time)
+
+    def _after_stop(self, fault: PlannedFault, current: Op, done: Op) -> None:
+        """Plan the followers, or repeat a stop that has failed."""
+        if done.error and (not self._measured or self._count_failure(current) < MAX_REPAIRS):
+            self._agenda.add(done.time + RETRY_NS, current, stop=True)
+            return
+        self._track_in_force(fault, done)
+        if fault.id in self._outages:
+            self._turn.end()
+        if why_failed(done):
+            self._fail(fault, "has a repair that was not verified")
+        self._reach(fault, "ended", done.time)
 
     def _track_in_force(self, fault: PlannedFault, done: Op) -> None:
         """After a successful start or stop, record whether the fault now disrupts the cluster or has added a store."""
@@ -279,8 +358,8 @@ class ScheduleGenerator:
     def _stop_of(self, fault: PlannedFault, began: int, done: Op) -> int:
         """Return when to undo a fault, in ns. Its injection began at ``began``, and completed with ``done``."""
         now = done.time
-        if fault.id in self._outages:
-            return now if done.error else now + fault.duration
+        if fault.id in self._outages or self._measured:
+            return now if done.error or self.failure else now + fault.duration
         if done.error:
             return max(fault.stop, now)
         is_moved = self._keeps_times and began - fault.start > SECOND
@@ -288,10 +367,14 @@ class ScheduleGenerator:
         last = self._limit - MARGIN_NS - self._steps_ns(fault)
         return stop if math.isinf(last) else max(now, min(stop, int(last)))
 
+    def _count_failure(self, op: Op) -> int:
+        self._attempts[_key(op)] += 1
+        return self._attempts[_key(op)]
+
     def _may_retry(self, fault: PlannedFault, when: int) -> bool:
-        attempts = self._attempts[fault.id] = self._attempts.get(fault.id, 0) + 1
+        attempts = self._count_failure(fault.start_op())
         kind = FAULTS[fault.kind]
-        if not kind.tried_again or attempts == kind.most_attempts:
+        if self._measured or not kind.tried_again or attempts == kind.most_attempts:
             return False
         if self._keeps_times and fault.duration and fault.id not in self._outages:
             return when < fault.stop

@@ -74,6 +74,7 @@ class RunOptions:
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
         keeps_times: whether a person has written ``faults``. They then keep their times, and each must be verified.
+        ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
     """
 
@@ -357,6 +358,7 @@ class RunOptions:
     library: LibraryFacts | None = None
     faults: tuple[PlannedFault, ...] | None = None
     keeps_times: bool = False
+    ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
 
     @property

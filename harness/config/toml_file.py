@@ -5,6 +5,7 @@ We do not use tomlkit here: it reads 7 times as slowly, and writes uneven tables
 
 from __future__ import annotations
 
+import itertools
 import math
 import re
 import tomllib
@@ -115,6 +116,25 @@ def _check_limits(text: str, name: str) -> None:
             continue
         line = text.count("\n", 0, match.end()) + 1
         raise UsageError(f"{name}: line {line}: {problem}")
+
+
+def lines_of_tables(text: str, name: str) -> list[int]:
+    """Return the line in which each table of a list begins: ``[[name]]``, or ``name = [{...}]`` at the top."""
+
+    def blank(match: re.Match[str]) -> str:
+        return name if match[0][1:-1] == name and match[0][0] != "#" else "\n" * match[0].count("\n")
+
+    bare = re.sub(rf"#[^\n]*|{_STRING}", blank, text, flags=re.DOTALL)
+    starts = [match.start() for match in re.finditer(rf"^[ \t]*\[\[[ \t]*{name}[ \t]*\]\]", bare, re.MULTILINE)]
+    if inline := re.search(rf"^[ \t]*{name}[ \t]*=", bare, re.MULTILINE):
+        depth = 0
+        for bracket in re.compile(r"[\[\]{}]").finditer(bare, inline.end()):
+            starts += [bracket.start()] if depth == 1 and bracket[0] == "{" else []
+            depth += 1 if bracket[0] in "[{" else -1
+            if not depth:
+                break
+    gaps = (bare.count("\n", begin, end) for begin, end in itertools.pairwise([0, *starts]))
+    return [breaks + 1 for breaks in itertools.accumulate(gaps)]
 
 
 def toml_string(value: str) -> str:

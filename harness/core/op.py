@@ -54,7 +54,11 @@ AWAIT_REPLICAS: Final = "await-replicas"
 COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.deep.safe_point``
 COLD_KEYS: Final = "cold-keys"  # a step during a deep run; see ``harness.deep.cold_keys``
 SETTLE: Final = "settle"  # the wait for regions and locks at the end; see ``harness.features.settling``
-REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT, SETTLE)
+WAIT_FOR: Final = "wait-for"  # the wait before a fault of a scenario, with the id of that fault
+REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT, SETTLE, WAIT_FOR)
+# Measurements of a fault that followed a wait, as sentences: what the wait saw, and why that held no longer.
+WAITED: Final = "waited"
+STATE_LOST: Final = "state_lost"
 
 
 class Op(msgspec.Struct, omit_defaults=True):

@@ -11,7 +11,7 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import read_faults
 from quorumquake.harness.records.results import Results
-from quorumquake.nemesis.schedule import Schedule, fault_title
+from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import LATE_MS
 
 NAME: Final = "scenario"
@@ -36,11 +36,11 @@ class WrittenFaults(Feature):
         for fault in Schedule.of(self.spec.faults or (), self.spec.time_limit_ns).faults:
             found = next((each for each in read_faults(entries[fault.id], 0) if each.kind == fault.kind), None)
             if found is None:
-                missed.append(f"{fault_title(fault)} never began")
+                missed.append(f"{fault.title} never began")
             elif not found.verified:
-                missed.append(f"{fault_title(fault)} was not verified" + (f": {found.error}" if found.error else ""))
+                missed.append(f"{fault.title} was not verified" + (f": {found.error}" if found.error else ""))
             elif late_ms := found.plan.get(LATE_MS):
-                results.warnings.append(f"{fault_title(fault)} began {late_ms / 1000:.1f} s late")
+                results.warnings.append(f"{fault.title} began {late_ms / 1000:.1f} s late")
         if missed:
             more = [f"and {len(missed) - _NAMED} more"] if missed[_NAMED:] else []
             results.verdicts.append(Verdict(NAME, "unknown", note="; ".join([*missed[:_NAMED], *more])))

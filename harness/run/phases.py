@@ -11,6 +11,7 @@ from functools import partial
 
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.generators import (
+    Modified,
     any_of,
     clients,
     deferred,
@@ -27,6 +28,8 @@ from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of
+from quorumquake.nemesis.schedule_generator import ScheduleGenerator
+from quorumquake.nemesis.steps import REST_NS
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
 
@@ -47,10 +50,18 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
     if nemesis is not None:
         faults = nemesis.generator()
         faults.awaits_clients = spec.operations is None
+        if spec.ends_with_faults:
+            main = _until_rested(main, faults)
         main = any_of(main, time_limit(faults, limit_ns + nemesis.overtime_ns))
     healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
     final = phases(*_final_phases(run))
     return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))
+
+
+def _until_rested(load: Generator, faults: ScheduleGenerator) -> Generator:
+    """End the load when it has gone on for a while after the last fault."""
+    rest = time_limit(load, REST_NS)
+    return Modified(load, lambda ctx: rest.next(ctx) if faults.is_done else load.next(ctx))
 
 
 def _final_phases(run: Run) -> list[Generator]:

@@ -7,6 +7,7 @@ Then come the faults. docs/reference/scenarios.md describes the file.
 from __future__ import annotations
 
 import dataclasses
+import math
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -20,22 +21,24 @@ from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import MAPPING, public_value
-from quorumquake.harness.config.toml_file import read_toml, toml_value
+from quorumquake.harness.config.toml_file import lines_of_tables, parse_toml, toml_value
 from quorumquake.harness.core.credentials import REMOVED
-from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
-from quorumquake.harness.core.input_limits import open_regular
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.input_limits import TOML_SIZE, open_regular, read_bytes
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
+from quorumquake.harness.run.scenario_faults import fault_tables, has_order, read_faults, time_text
 from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
 from quorumquake.harness.system.version import own_version
-from quorumquake.nemesis.fault import LastingFault
-from quorumquake.nemesis.registry import FAULTS, names_of
+from quorumquake.nemesis.registry import names_of
 from quorumquake.nemesis.schedule import Schedule
+from quorumquake.nemesis.steps import REST_NS, longest_ns
 from quorumquake.workloads.parts.modes import MIXED_COMMITS
 from quorumquake.workloads.parts.registry import harmless_options, make_workload
 
@@ -62,7 +65,10 @@ _MODES: Final = {
     "read_from": choice(*get_args(ReadFrom)),
     "staleness_ms": whole_number(0),
 }
-_KEYS: Final = ("scenario", "recorded", "waits", "workload", "operations", "faults", MAPPING)  # besides the options
+# The keys besides the options.
+_KEYS: Final = ("scenario", "recorded", "title", "scaled", "waits", "workload", "operations", "faults", MAPPING)
+_USUAL_WORKLOAD: Final = "payments"  # that of a drill
+_LONGEST_TEXT: Final = 200
 
 
 class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -82,12 +88,19 @@ class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Scenario(msgspec.Struct, frozen=True):
     """A run that a file describes; ``plan_run(scenario.spec)`` plans it.
 
-    ``notes`` names the options of the file that the spec lacks. ``Plan.notes`` is about the faults.
+    Attributes:
+        notes: sentences on the options of the file that the spec lacks. ``Plan.notes`` is about the faults.
+        title: the words of its row in a drill.
+        scaled: whether a drill adapts the length of each fault to the cluster's timers.
+        written: the options that the file itself gives, and its ``workload`` if it has one.
     """
 
     spec: RunSpec
     recorded: Recorded | None = None
     notes: tuple[str, ...] = ()
+    title: str = ""
+    scaled: bool = False
+    written: Mapping[str, Any] = {}
 
 
 def scenario_of(spec: RunSpec, schedule: Schedule, results: Results | None = None) -> Scenario:
@@ -122,17 +135,19 @@ def scenario_text(scenario: Scenario) -> str:
     lines += ["", f"workload = {toml_value(spec.workload)}"]
     harmless = harmless_options(spec.workload, spec.workload_options)
     for name, option in _OPTIONS.items():
+        if name == "time-limit" and spec.ends_with_faults:
+            continue
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
             value = public_value(name, getattr(holder, option.field), harmless)
             if isinstance(value, Deployment):
                 lines += _deployment_lines(value)
             elif value is not None and value is not False and value not in ("", {}):
-                lines.append(f"{name} = {toml_value(_time(value * SECOND) if option.type is DURATION else value)}")
+                lines.append(f"{name} = {toml_value(time_text(value * SECOND) if option.type is DURATION else value)}")
     if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
         lines.append(f"{MAPPING} = {toml_value(spec.mapping)}  # has the values that are {REMOVED} here")
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
-    lines += ["", _list("faults", map(_fault_table, spec.faults or ()))]
+    lines += ["", _list("faults", fault_tables(spec.faults or ()))]
     return "\n".join(lines) + "\n"
 
 
@@ -148,28 +163,13 @@ def _list(name: str, tables: Iterable[Any]) -> str:
 
 
 def _operation_table(op: PlannedOp) -> dict[str, Any]:
-    table = {"at": _time(op.start), "client": op.client, "do": op.f, "value": msgspec.json.encode(op.value).decode()}
+    table = {
+        "at": time_text(op.start),
+        "client": op.client,
+        "do": op.f,
+        "value": msgspec.json.encode(op.value).decode(),
+    }
     return {**table, **op.modes}
-
-
-def _fault_table(fault: PlannedFault) -> dict[str, Any]:
-    """Convert a planned fault to its table in a scenario.
-
-    Nodes that were drawn at random become the value of ``on``.
-    """
-    plan = dict(fault.plan)
-    if plan.get("on") in {"one", "some"}:
-        nodes = plan.pop("nodes")
-        plan["on"] = nodes[0] if len(nodes) == 1 else nodes
-    elif "shape" in plan and plan["on"] == plan["shape"]:
-        del plan["on"]
-    lasting = {"for": _time(fault.duration)} if fault.duration else {}
-    return {"at": _time(fault.start), **lasting, "kind": fault.kind, **plan}
-
-
-def _time(ns: float) -> str:
-    seconds, rest = divmod(round(ns), SECOND)
-    return f"{seconds}.{rest:09}".rstrip("0").rstrip(".") + "s"
 
 
 # Reading.
@@ -186,7 +186,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     Raises:
         UsageError: the file is missing, damaged or of another version, or a value in it is wrong.
     """
-    content = _load(path)
+    content, places = _load(path)
     for name in ("nemesis", "nemesis-interval", "lease-step"):
         if name in typed:
             raise UsageError(f"--{name} does not go together with --scenario: the faults are in {path}")
@@ -197,27 +197,48 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     options = _for_cluster(written, typed)
     notes = _unused_options(written, options, where)
     recorded = _recorded(content, where)
-    kinds = [fault.get("kind") for fault in _tables(content, "faults", where)]
-    options["nemesis"] = names_of(kind for kind in kinds if isinstance(kind, str))
+    tables = _tables(content, "faults", where)
+    options["nemesis"] = names_of(kind for table in tables if isinstance(kind := table.get("kind"), str))
     if "bug" in options and recorded:
         options.setdefault("probes", False)  # its run had none, although a planted stall turns them on
-    spec = spec_of(_workload(content, where), typed, options)
+    workload = _text(content, "workload", where) or _USUAL_WORKLOAD
+    spec = spec_of(workload, typed, options)
+    has_limit = "time-limit" in {**typed, **options}
+    is_open = not has_limit and bool(tables) and (has_order(tables) or "workload" not in content)
+    faults = read_faults(tables, places or [str(path)] * len(tables), None if is_open else spec.time_limit_ns)
+    if is_open or (not has_limit and any(fault.stop > spec.time_limit_ns for fault in faults)):
+        spec = spec_of(workload, typed, {**options, "time-limit": _needed_s(faults, spec)})
+        is_open = True
+    keeps_times = _keeps_times(content, path, faults, spec.time_limit_ns)
     operations = _tables(content, "operations", where) if "operations" in content else None
-    faults = _read_faults(_tables(content, "faults", where), spec.time_limit_ns, where)
-    is_saved = recorded is not None or were_drawn(faults, path, spec.time_limit_ns)
-    keeps_times = not FLAG.read(content.get("waits", is_saved), f"{where}waits") and bool(faults)
-    return Scenario(
-        dataclasses.replace(
-            spec,
-            mapping=spec.mapping or str(content.get(MAPPING, "")),
-            faults=faults,
-            keeps_times=keeps_times,
-            extends=spec.extends and not keeps_times,  # an extension would add faults that the file lacks
-            operations=None if operations is None else _read_operations(operations, spec, where),
-        ),
-        recorded,
-        notes,
+    spec = dataclasses.replace(
+        spec,
+        mapping=spec.mapping or str(content.get(MAPPING, "")),
+        faults=faults,
+        keeps_times=keeps_times,
+        ends_with_faults=is_open and keeps_times and operations is None,
+        extends=spec.extends and not keeps_times,  # an extension would add faults that the file lacks
+        operations=None if operations is None else _read_operations(operations, spec, where),
     )
+    scaled = FLAG.read(content.get("scaled", False), f"{where}scaled")
+    written |= {"workload": workload} if "workload" in content else {}
+    return Scenario(spec, recorded, notes, _text(content, "title", where), scaled, written)
+
+
+def _needed_s(faults: Sequence[PlannedFault], spec: RunSpec) -> float:
+    """Return a time limit that even slow steps keep. An outage needs the usual limit besides, for its calm."""
+    calms_ns = spec.time_limit_ns * sum(fault.kind in OUTAGE_KINDS for fault in faults)
+    return float(math.ceil((longest_ns(faults) + calms_ns + REST_NS) / SECOND))
+
+
+def _keeps_times(content: Mapping[str, Any], path: Path, faults: Sequence[PlannedFault], limit_ns: int) -> bool:
+    """Return whether a person has written the faults, or says so with ``waits``."""
+    ordered = next((fault for fault in faults if fault.order), None)
+    is_saved = not ordered and ("recorded" in content or were_drawn(faults, path, limit_ns))
+    waits = FLAG.read(content.get("waits", is_saved), f"{path}: waits")
+    if waits and ordered:
+        raise ordered.refusal("steps with a name or an order keep their times: omit `waits = true`")
+    return bool(faults) and not waits
 
 
 def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
@@ -230,21 +251,26 @@ def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
-def _load(path: Path) -> dict[str, Any]:
-    content = read_toml(path, open_regular)
+def _load(path: Path) -> tuple[dict[str, Any], list[str]]:
+    """Return the content of a scenario, and the place of each fault; no places if their lines are unclear."""
+    data = read_bytes(path, TOML_SIZE, open_regular)
+    content = parse_toml(data, str(path))
     if "scenario" not in content:
         raise UsageError(f"{path} is not a scenario: the line `scenario = {FORMAT}` is missing")
     if content["scenario"] != FORMAT:
         raise UsageError(
             f"{path} has the format {content['scenario']!r}, and quorumquake {own_version()} reads only {FORMAT}"
         )
-    return content
+    lines = lines_of_tables(data.decode("utf-8-sig"), "faults")
+    is_clear = isinstance(tables := content.get("faults"), list) and len(tables) == len(lines)
+    return content, [f"{path}: line {line}" for line in lines if is_clear]
 
 
-def _workload(content: Mapping[str, Any], where: str) -> str:
-    if not isinstance(workload := content.get("workload"), str):
-        raise UsageError(f'{where}the workload is missing, such as `workload = "bank"`')
-    return workload
+def _text(content: Mapping[str, Any], key: str, where: str) -> str:
+    text = content.get(key, "")
+    if key in content and not (isinstance(text, str) and text.isprintable() and 0 < len(text) <= _LONGEST_TEXT):
+        raise UsageError(f"{where}{key} must be a text in one line, of at most {_LONGEST_TEXT} characters")
+    return text
 
 
 def _recorded(content: Mapping[str, Any], where: str) -> Recorded | None:
@@ -290,22 +316,6 @@ def _tables(content: Mapping[str, Any], name: str, where: str) -> Sequence[Mappi
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise UsageError(f'{where}{name} must be a list of tables, such as `{{ at = "5s", ... }}`')
     return tables
-
-
-def _read_faults(tables: Sequence[Mapping[str, Any]], limit: int, where: str) -> tuple[PlannedFault, ...]:
-    faults = []
-    for number, table in enumerate(tables, start=1):
-        place = f"{where}fault {number}: "
-        plan = dict(table)
-        kind = _take(plan, "kind", place)
-        start = MOMENT.read(_take(plan, "at", place), f"{place}at")
-        if not isinstance(kind, str) or kind not in FAULTS:
-            raise UsageError(f"{place}{unknown_name('kind', str(kind), FAULTS)}")
-        # Without a duration, a lasting fault ends with the main phase.
-        usual = limit - start if isinstance(FAULTS[kind], LastingFault) else 0
-        duration = MOMENT.read(plan.pop("for"), f"{place}for") if "for" in plan else usual
-        faults.append(PlannedFault(number, kind, start, duration, plan))
-    return tuple(faults)
 
 
 def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: str) -> tuple[PlannedOp, ...]:

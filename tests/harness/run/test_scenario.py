@@ -120,7 +120,7 @@ def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
     [
         ("scenario = 1", "scenario = 2", f"has the format 2, and quorumquake {own_version()} reads only 1"),
         ("scenario = 1", "", "is not a scenario: the line `scenario = 1` is missing"),
-        ('workload = "append"', "", 'the workload is missing, such as `workload = "bank"`'),
+        ('workload = "append"', "workload = 7", "workload must be a text in one line"),
         ('workload = "append"', 'workload = "apend"', "unknown workload 'apend'; did you mean 'append'?"),
         ("seed = 4", "sede = 4", "unknown key 'sede'; did you mean 'seed'?"),
         ("seed = 4", 'seed = "x"', "seed must be a whole number from 0 to 9007199254740991, not 'x'"),
@@ -131,7 +131,7 @@ def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
             "recorded is wrong: Expected `object | null`, got `int`; you can delete this line",
         ),
         ('time-limit = "30s"', 'time-limit = "12s"', "fault 1 (kill at 5.000 s): it ends at 13.000 s, but the time"),
-        ("at = 5\n", "", "fault 1: at is missing"),
+        ('kind = "pause"', "", "a.toml: line 13: fault 2: kind is missing"),
         ("at = 5\n", 'at = "soon"\n', "fault 1: at must be a time such as 0, 12.5s or 2m (at most 30d), not 'soon'"),
         ('kind = "pause"', 'kind = "paus"', "fault 2: unknown kind 'paus'; did you mean 'pause'?"),
         (
