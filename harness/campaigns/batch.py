@@ -29,6 +29,7 @@ from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.many_runs import runs_text
 from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.comparison import comparison_text
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show
 from quorumquake.reports.words.verdicts import tested_cluster
@@ -192,6 +193,8 @@ def publish(
         for name, outcome in outcomes.items():
             if outcome.drill:
                 show(f"{name}:\n{drill_screen(outcome.drill)}\n")
+            if outcome.comparison:
+                show(f"{name}:\n{comparison_text(outcome.comparison)}\n")
         show(runs_text(outcomes, code, tested) if output.details else runs_screen(outcomes, code, tested, index))
     return code
 

@@ -303,7 +303,8 @@ def drill(typed: dict[str, Any], limit: tuple[str, ...], dry_run: bool, junit: P
     Stores and PD fail in turn under payments at a fixed rate. A table shows each loss and each outage.
 
     By default the cluster is simulated, so its seconds are those of a model. The exit code is 1 for an anomaly or a
-    broken limit, and 3 if a row or a limit is unknown, or a failure of --only did not run.
+    broken limit, and 3 if a row or a limit is unknown, or a failure of --only did not run. With --versus, it is also
+    1 if side B is worse, and 3 if a figure needs more repeats.
     """
     return load("drill.command").drill(with_images(typed, dry_run=dry_run), limit, junit, dry_run=dry_run)
 

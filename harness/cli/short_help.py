@@ -111,7 +111,7 @@ SHORT_HELP: Final = {
         (
             "drill",
             "drill --cluster docker --version v8.5.8 --limit 'down < 30s'",
-            "drill --cluster docker --only store-dies --repeat 8",
+            "drill --cluster docker --only pd-dies --versus pd.lease=2",
         ),
         ("--cluster", "--version", "--topology", "--only", "--repeat", "--payments", "--limit"),
         {

@@ -27,6 +27,7 @@ from quorumquake.harness.config.option_types import (
     MEMORY,
     NAMES,
     SCHEDULER,
+    SETTINGS,
     VALUE,
     choice,
     text,
@@ -117,7 +118,17 @@ class DrillOptions(Output):
         "Failures to measure, such as store-dies,pd-dies or disasters. [default: all that the cluster can have, but no"
         " disaster]",
     )
-    repeat: int = option(1, whole_number(1, MOST_REPEATS), "Number of runs, each with the next seed.")
+    repeat: int = option(
+        1,
+        whole_number(1, MOST_REPEATS),
+        "Number of runs, each with the next seed. [default: 1; with --versus, the fewest that allow a judgement]",
+    )
+    versus: tuple[str, ...] = option(
+        (), SETTINGS, "Compare with a second side that also has this setting, written as for --set; may be repeated."
+    )
+    judge: tuple[str, ...] = option(
+        "none", NAMES, "Columns that a comparison judges, such as down. Fewer need fewer repeats. [default: all]"
+    )
 
 
 @dataclass(frozen=True, kw_only=True)

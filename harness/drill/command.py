@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import closing, nullcontext
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.facilities import facilities_of
@@ -14,11 +14,13 @@ from quorumquake.harness.campaigns.batch import announce_notes, run_trials, test
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.limits import DrillLimit
-from quorumquake.harness.drill.plan import PlannedDrill, as_outcome
+from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.run.clusters import without_engine
@@ -27,10 +29,13 @@ from quorumquake.harness.run.run import Finished, run
 from quorumquake.nemesis.drill import expected_words
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.comparison import comparison_text
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.progress import LiveLine
 from quorumquake.reports.words.verdicts import tested_cluster
+
+_NEW_CLUSTER_NS: Final = 30 * SECOND  # about, to start the servers of a run, and to check it
 
 
 class _WatchedTrial(RunTrial):
@@ -44,6 +49,8 @@ class _WatchedTrial(RunTrial):
 def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | None, *, dry_run: bool) -> ExitCode:
     """Carry out the repeats of a drill, print its table, and write it as JSON and as a page.
 
+    With ``versus``, do that for two sides, and print their comparison.
+
     Raises:
         UsageError: an option or a limit is wrong.
         EnvironmentFailure: the cluster does not answer, or the folder cannot be made.
@@ -52,65 +59,87 @@ def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | No
         raise UsageError("--junit does not go together with --dry-run")
     as_text = typed.get("format") != "json"
     with without_engine(say) if dry_run else nullcontext():
-        planned = PlannedDrill(typed, [DrillLimit.read(text) for text in limits])
-        plans = list(map(plan_run, planned.parts))  # a mistake in the options is reported once, not by every run
-    _announce(planned, plans)
+        sides = plan_sides(typed, [DrillLimit.read(text) for text in limits])
+        parts = [spec for side in sides for spec in side.parts]
+        plans = list(map(plan_run, parts))  # a mistake in the options is reported once, not by every run
+    _announce(sides, plans)
     if dry_run:
         for plan in plans:
             show(f"# {plan.spec.command_line()}\n{plan.schedule.describe()}" if as_text else as_json(plan.schedule))
         return ExitCode.VALID
-    planned.open_folder()
-    outcomes = _simulate(planned) if planned.first.simulated else _run_in_turn(planned)
-    result = planned.conclude(outcomes)
-    code = write_for_ci(
-        outcomes | {planned.name: as_outcome(result)}, junit_file, result.code, tested_words(planned.parts)
-    )
-    show(drill_screen(result) if as_text else as_json(result))
+    for side in sides:
+        side.open_folder()
+    outcomes = _simulate(sides) if parts[0].simulated else _run_in_turn(sides)
+    entries = conclude_drills(sides, outcomes)
+    *of_sides, last = entries.values()
+    code = write_for_ci(outcomes | entries, junit_file, last.code, tested_words(parts))
+    if not as_text:
+        show(as_json(last.comparison or last.drill))
+        return code
+    for name, entry in zip("AB", of_sides, strict=False):
+        if entry.drill and entry.code != ExitCode.VALID:
+            show(f"side {name}:\n{drill_screen(entry.drill)}\n")
+    if last.comparison:
+        show(comparison_text(last.comparison))
+    elif last.drill:
+        show(drill_screen(last.drill))
     return code
 
 
-def _announce(planned: PlannedDrill, plans: Sequence[Plan]) -> None:
-    spec = planned.first
+def _announce(sides: Sequence[PlannedDrill], plans: Sequence[Plan]) -> None:
+    planned, spec = sides[0], sides[0].first
     drills = [plan.schedule.drill for plan in plans if plan.schedule.drill]
     if kubernetes := facilities_of(plans[0].cluster).kubernetes:
         say(kubernetes.whereabouts())
     repeats = f", {count(planned.repeats, 'repeat')}" if planned.repeats > 1 else ""
-    expected_ns = planned.repeats * sum(drill_plan.expected_ns for drill_plan in drills)
+    repeats += " of each side in turn" if sides[1:] else ""
+    around_ns = _NEW_CLUSTER_NS if spec.cluster_choice.new_servers else 0
+    expected_ns = planned.repeats * sum(drill_plan.expected_ns + around_ns for drill_plan in drills)
     minutes = "" if spec.simulated else f", {expected_words(expected_ns, spec.preload)}"
     say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}{minutes}")
-    for note in dict.fromkeys(note for plan in plans for note in plan.notes):
+    for note in dict.fromkeys(note for part in (*plans, *sides) for note in part.notes):
         say(note)
-    announce_notes([plan.cluster for plan in plans], planned.parts)
+    announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
     possible = [row.name for drill_plan in drills for row in drill_plan.rows if not row.why_not]
     for limit in planned.limits:
         if limit.failure and limit.failure not in possible:
             say(f"warning: the limit {limit.text!r} will be unknown, because {limit.failure} does not run")
 
 
-def _simulate(planned: PlannedDrill) -> dict[str, RunOutcome]:
+def _alternating(sides: Sequence[PlannedDrill]) -> dict[str, RunSpec]:
+    """Return all runs in their order. The sides take turns, so that a drift of the machine hits both."""
+    turns = zip(*(side.specs.items() for side in sides), strict=True)
+    return dict(run for turn in turns for run in turn)
+
+
+def _simulate(sides: Sequence[PlannedDrill]) -> dict[str, RunOutcome]:
+    specs = _alternating(sides)
     ended: dict[str, RunOutcome] = {}
 
     def record(name: str, outcome: RunOutcome) -> None:
         ended[name] = outcome
         live.end(name, outcome)
         if outcome.code != ExitCode.INTERRUPTED:
-            planned.save(ended)
+            next(side for side in sides if name in side.specs).save(ended)
 
-    with LiveRuns(len(planned.specs)) as live, processes(simulated=True) as executor:
-        return run_trials({name: RunTrial(spec) for name, spec in planned.specs.items()}, executor, record)
+    with LiveRuns(len(specs)) as live, processes(simulated=True) as executor:
+        return run_trials({name: RunTrial(spec) for name, spec in specs.items()}, executor, record)
 
 
-def _run_in_turn(planned: PlannedDrill) -> dict[str, RunOutcome]:
+def _run_in_turn(sides: Sequence[PlannedDrill]) -> dict[str, RunOutcome]:
     """Carry out the repeats on real servers. The files are written after each, because all together can take hours."""
     outcomes: dict[str, RunOutcome] = {}
+    specs = _alternating(sides)
     has_data = False
     with processes(simulated=False) as executor:
-        for number, (name, spec) in enumerate(planned.specs.items(), start=1):
+        for number, (name, spec) in enumerate(specs.items(), start=1):
             trial = _WatchedTrial(dataclasses.replace(spec, no_keep_data=True) if has_data else spec)
             outcome = outcomes[name] = run_trials({name: trial}, executor, lambda *_: None)[name]
-            if outcome.code == ExitCode.INTERRUPTED or number == len(planned.specs):
+            if outcome.code == ExitCode.INTERRUPTED or number == len(specs):
                 break
-            which = f"{'run' if planned.parts[1:] else 'repeat'} {number} of {len(planned.specs)}"
+            planned = next(side for side in sides if name in side.specs)
+            which = f"{'repeat' if len(specs) == planned.repeats else 'run'} {number} of {len(specs)}"
+            which += f" (side {'AB'[sides.index(planned)]})" if sides[1:] else ""
             say(f"{which} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
             if why_stop := _why_no_further_run(outcome, has_new_servers=spec.cluster_choice.new_servers):
                 say(f"no further run begins, because {why_stop}")

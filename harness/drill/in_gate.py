@@ -11,11 +11,11 @@ from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.drill.limits import DrillLimit
-from quorumquake.harness.drill.plan import PlannedDrill, as_outcome
+from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.drill.versus import plan_sides
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.campaigns.trial import RunOutcome
 
-_KEYS: Final = {name: DRILL[name] for name in ("only", "repeat")} | LOAD_OF_DRILL
+_KEYS: Final = {name: DRILL[name] for name in ("only", "repeat", "versus", "judge")} | LOAD_OF_DRILL
 _UPGRADE: Final = "upgrade"
 
 
@@ -59,7 +59,7 @@ def _drills(
         if only or not failures:  # ``PlannedDrill`` refuses an empty list
             release = "-to-".join(cluster.values())
             own = {"only": only, "out": str(Path(options.get("out", RUN["out"].default)) / release)}
-            drills.append(PlannedDrill({**options, **read_options(cluster, RUN | SERVERS), **own}, own_limits, release))
+            drills += plan_sides({**options, **read_options(cluster, RUN | SERVERS), **own}, own_limits, release)
     if idle := [limit.text for limit in limits if all(limit not in drill.limits for drill in drills)]:
         raise UsageError(f"the limit {idle[0]!r} is for a failure that `only` leaves out")
     return drills
@@ -69,8 +69,3 @@ def _read_limits(texts: Any) -> list[DrillLimit]:
     if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
         raise UsageError('limits must be a list such as ["down < 30s", "lost <= 0"]')
     return [DrillLimit.read(text) for text in texts]
-
-
-def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOutcome]) -> dict[str, RunOutcome]:
-    """Judge each drill by its runs among the outcomes of a gate. Return an entry with each table, by its name."""
-    return {drill.name: as_outcome(drill.conclude(outcomes)) for drill in drills}

@@ -25,7 +25,7 @@ from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.drill.result import DRILL_RESULT, WORKLOAD, DrillResult
+from quorumquake.reports.drill.result import COLUMNS, DRILL_RESULT, WORKLOAD, DrillResult
 
 
 class PlannedDrill:
@@ -41,6 +41,8 @@ class PlannedDrill:
         specs: the runs of all repeats, by their names.
         parts: the runs of the first repeat. Each disaster has one of its own.
         repeats: the number of repeats.
+        against: side A, if this drill is side B of ``--versus``.
+        notes: what the plan must say about that comparison.
 
     Raises:
         UsageError: a name or a value is wrong.
@@ -51,6 +53,8 @@ class PlannedDrill:
         if not failures:
             raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
         require_names("failure", failures, [*FAILURES, ALL, ALL_DISASTERS])
+        judged = options.get("judge", ())
+        require_names("column", judged, COLUMNS)
         of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS}
         seed = of_runs.setdefault("seed", secrets.randbits(32))
         self.name = ", ".join(filter(None, ("drill", release)))
@@ -66,7 +70,10 @@ class PlannedDrill:
         }
         self.parts = list(self.specs.values())[: len(parts)]
         self.first = self.parts[0]
-        self._of_files = settings_in_files(self.first)
+        self.against: PlannedDrill | None = None
+        self.notes: list[str] = []
+        in_order = ",".join(column for column in COLUMNS if column in judged)
+        self._settings = settings_in_files(self.first) | ({"--judge": in_order} if judged else {})
         self._folder = Path()
 
     def runs_by_repeat(self) -> list[dict[str, RunSpec]]:
@@ -95,7 +102,7 @@ class PlannedDrill:
         return replace(result, code=try_writing(lambda: write_drill(result), result.code))
 
     def _result(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool) -> DrillResult:
-        plan = planned_result(self.parts, self._folder / REPORT, self._of_files, self.repeats)
+        plan = planned_result(self.parts, self._folder / REPORT, self._settings, self.repeats)
         folders = runs_in(self._folder)
         runs = []
         for name, spec in self.specs.items():

@@ -59,7 +59,7 @@ def judge_shift(a: Sequence[Figure], b: Sequence[Figure], floor: float, tests: i
         rank = _critical_rank(len(a), len(b), risk)
         return (lows[rank - 1], highs[rank - 1]) if rank else (-math.inf, math.inf)
 
-    strict = RISK / 2 / tests
+    strict = _strict_risk(tests)
     low, high = interval(strict)
     if low > 0 and median(lows) > relevant:
         return Tested("worse", margin, (low, high))
@@ -76,6 +76,25 @@ def judge_shift(a: Sequence[Figure], b: Sequence[Figure], floor: float, tests: i
         return Tested("equal", margin, (low, high))
     needed = _repeats_needed(a, b, relevant, strict if is_apart else None)
     return Tested("more-repeats", margin, (low, high), needed)
+
+
+def can_differ(figures: Sequence[Figure], floor: float) -> bool:
+    """Return whether any split of these figures into two sides could be called worse or better.
+
+    If none could, the test cannot err, so Bonferroni's correction need not count it (Tarone, 1990). That keeps the
+    risk only because the answer does not depend on the side that a figure came from.
+    """
+    return max(figure.least for figure in figures) - min(figure.upper for figure in figures) > floor
+
+
+def repeats_for_a_shift(tests: int, odd: int = 0) -> int:
+    """Return the fewest repeats a side that can show worse or better, even if ``odd`` runs have any figure at all."""
+    return next(n for n in itertools.count(1) if _critical_rank(n, n, _strict_risk(tests)) > odd * n)
+
+
+def _strict_risk(tests: int) -> float:
+    """Return the share of the risk for one direction of one figure."""
+    return RISK / 2 / tests
 
 
 def _middle(figure: Figure) -> float:

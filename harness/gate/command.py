@@ -23,8 +23,9 @@ from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
-from quorumquake.harness.drill.in_gate import conclude_drills, plan_drills
+from quorumquake.harness.drill.in_gate import plan_drills
 from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.drill.versus import conclude_drills
 from quorumquake.harness.gate.file import UNNAMED_FAULTS, USUAL_SEEDS, GateFile, read_gate
 from quorumquake.harness.gate.limits import GateLimit, Requirement, margins, unmeasured, unmet
 from quorumquake.harness.gate.lockstep import LockstepTrial, plan_lockstep
@@ -174,6 +175,8 @@ def _announce(
         say(_announcement(path, list(of_seeds[0].values()), len(of_seeds)))
     for drill in drills:
         say(f"{path} has a drill with {count(drill.repeats, 'repeat')}: {tested_words([drill.first])}")
+        for note in drill.notes:
+            say(note)
     if lockstep:
         say(lockstep.announcement)
 

@@ -22,6 +22,7 @@ from quorumquake.reports.campaigns.many_runs import (
     shown_warnings,
 )
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.comparison_junit import add_compared_rows
 from quorumquake.reports.drill.junit import add_rows
 from quorumquake.reports.terminal.console import table_row, text_cell
 from quorumquake.reports.words.known import known_labels
@@ -54,8 +55,7 @@ def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
         lines = [printable(outcome.headline, _TEXT)] if outcome.code == ExitCode.VALID and outcome.assumed else []
         if lines := lines + _remarks(outcome):
             ET.SubElement(case, "system-out").text = "\n".join(lines)
-        if outcome.drill:
-            add_rows(suite, name, outcome.drill)
+        _add_rows_of_drills(suite, name, outcome)
         for run in outcome.dropped or ():
             case = ET.SubElement(suite, "testcase", classname="quorumquake", name=printable(run), time="0")
             ET.SubElement(case, "skipped", type="budget", message=printable(outcome.summary, _TEXT))
@@ -74,6 +74,13 @@ def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
     suite.set("failures", str(len(suite.findall("testcase/failure"))))
     suite.set("errors", str(len(suite.findall("testcase/error"))))
     return ET.tostring(suite, encoding="utf-8", xml_declaration=True)
+
+
+def _add_rows_of_drills(suite: ET.Element, name: str, outcome: RunOutcome) -> None:
+    if outcome.drill:
+        add_rows(suite, name, outcome.drill)
+    if outcome.comparison:
+        add_compared_rows(suite, name, outcome.comparison)
 
 
 def _tested_facts(outcomes: Mapping[str, RunOutcome], tested: str) -> dict[str, str]:

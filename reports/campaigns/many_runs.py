@@ -41,13 +41,14 @@ def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
 
 def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
     """Return ``runs_headline`` for these runs, and say if they have missed what a gate or a drill requires."""
-    runs = [outcome for outcome in outcomes.values() if not (outcome.missing or outcome.drill or outcome.dropped)]
+    runs = [run for run in outcomes.values() if not (run.missing or run.drill or run.comparison or run.dropped)]
     found = [finding.name for run in runs if run.verdict == "anomaly" for finding in run.findings]
     missed = "; the gate requires more" if any(outcome.missing for outcome in outcomes.values()) else ""
     if dropped := sum(len(outcome.dropped or ()) for outcome in outcomes.values()):
         missed += f"; the budget dropped {dropped:,} more"
     drills = {outcome.verdict for outcome in outcomes.values() if outcome.drill}
     missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
+    missed += "".join(f"; {entry.headline.partition('; ')[0]}" for entry in outcomes.values() if entry.comparison)
     losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
     return runs_headline([run.verdict for run in runs], found) + missed + losses_words(losses)
 

@@ -14,7 +14,7 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.reach import Reach
 from quorumquake.harness.records.results import AcceptedAnomaly
-from quorumquake.reports.drill.result import DrillResult
+from quorumquake.reports.drill.result import DrillComparison, DrillResult
 
 _VERDICTS: Final[Mapping[int, str]] = {
     ExitCode.VALID: "valid",
@@ -79,6 +79,7 @@ class RunOutcome(msgspec.Struct):
         warnings: whatever else qualifies the verdict.
         effort: how hard the run has tested; unset if the trial has no run folder.
         drill: the table and the limits of a drill. Set only in the extra outcome that judges all runs of the drill.
+        comparison: set only in the extra outcome that compares the two sides of a drill.
         crowding: as in ``Results``.
         only_fell_short: set if a trial of a search is unknown, but saw nothing wrong.
         dropped: the names of the runs that a gate's budget dropped. Set only in the extra outcome for the budget.
@@ -105,6 +106,7 @@ class RunOutcome(msgspec.Struct):
     warnings: list[RunWarning] | msgspec.UnsetType = msgspec.UNSET
     effort: Effort | msgspec.UnsetType = msgspec.UNSET
     drill: DrillResult | msgspec.UnsetType = msgspec.UNSET
+    comparison: DrillComparison | msgspec.UnsetType = msgspec.UNSET
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     only_fell_short: bool | msgspec.UnsetType = msgspec.UNSET
     dropped: list[str] | msgspec.UnsetType = msgspec.UNSET

@@ -57,7 +57,7 @@ def _figures(row: ComparedFailure) -> list[_Compared]:
 
 def _judgement(figure: ComparedFigure) -> str:
     if figure.judgement != "more-repeats":
-        return figure.judgement
+        return figure.judgement.replace("-", " ")
     return f"needs ~{figure.repeats_needed} runs" if figure.repeats_needed else "needs more runs"
 
 
@@ -88,8 +88,8 @@ def comparison_text(comparison: DrillComparison, page: Path | None = None) -> st
     for note in comparison.notes:
         add_entry(text, "note", note)
     add_entry(text, "test", comparison.method[0] if comparison.method else "", 5)
-    if page:
-        text.verbatim("page", str(page))
+    if page or comparison.page:
+        text.verbatim("page", str(page or comparison.page))
     return text.text().rstrip("\n")
 
 

@@ -19,7 +19,7 @@ WORKLOAD: Final = "payments"  # it names the folder with the runs
 _FOLDER_NAME: Final = re.compile(r"\d{8}T\d{6}Z-seed\d+.*")
 
 Unit = Literal["transfers", "seconds", "share"]
-Judgement = Literal["worse", "better", "equal", "more-repeats", "unknown"]
+Judgement = Literal["worse", "better", "equal", "more-repeats", "unknown", "not-judged"]
 
 
 def is_drill_folder(folder: Path) -> bool:
@@ -257,6 +257,7 @@ class DrillComparison(msgspec.Struct, frozen=True):
         headline: the verdict in one line.
         method: sentences that state the test.
         notes: sentences that must stand beside the table, such as that the loads differ.
+        page: where ``drill --versus`` has written its page; empty for ``compare``.
     """
 
     code: ExitCode
@@ -267,3 +268,4 @@ class DrillComparison(msgspec.Struct, frozen=True):
     rows: list[ComparedFailure]
     method: list[str]
     notes: list[str] = []
+    page: str = ""

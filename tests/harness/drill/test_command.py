@@ -189,7 +189,7 @@ def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
     monkeypatch.setattr(command, "table_of", lambda _: dead)
     planned = PlannedDrill({"cluster": "docker", "client": "client-go", "repeat": 3, "out": str(tmp_path)}, [])
     planned.open_folder()
-    command._run_in_turn(planned)
+    command._run_in_turn([planned])
     assert len(begun) == 1
 
 

@@ -9,8 +9,8 @@ from scipy.stats import mannwhitneyu
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.drill.compare import comparison_of
-from quorumquake.harness.drill.rank_test import judge_shift
-from quorumquake.harness.records.drill.table import Row
+from quorumquake.harness.drill.rank_test import can_differ, judge_shift, repeats_for_a_shift
+from quorumquake.harness.records.drill.table import Row, Seconds
 from quorumquake.reports.drill.result import Figure
 from tests.harness.drill.cases import SKIPPED, SPOILT, drill, repeat, row
 
@@ -181,3 +181,55 @@ def test_if_both_drills_lose_transfers_their_numbers_are_compared():
     few, many = (drill(*[repeat(row("majority-lost", lost=lost), lost=lost)] * 8) for lost in (30, 300))
     assert (compared(few, many).code, compared(few, few).code) == (ExitCode.ANOMALY, ExitCode.VALID)
     assert "240 transfers lost" in compared(few, few).headline
+
+
+def test_a_better_figure_leads_the_headline_although_others_need_more_repeats():
+    def side(down):
+        return drill(*[repeat(row(down=(down, down + 1), whole_again=Seconds(whole, whole))) for whole in (2, 30) * 3])
+
+    comparison = compared(side(18), side(7))
+    assert (comparison.code, comparison.headline[:11]) == (ExitCode.UNKNOWN, "B is better")
+
+
+def asking(columns, *repeats):
+    made = drill(*repeats)
+    return replace(made, settings=made.settings | {"--judge": columns})
+
+
+def test_only_the_columns_that_both_drills_named_are_judged_and_a_loss_always_is():
+    usual, slower = [repeat(row())] * 6, [repeat(row(whole_again=Seconds(40, 41)))] * 6
+    comparison = compared(asking("down", *usual), asking("down", *slower))
+    assert (comparison.code, judgements(comparison)["whole-again"]) == (ExitCode.VALID, "not-judged")
+    assert "only down" in comparison.headline
+    assert compared(drill(*usual), asking("down", *slower)).code == ExitCode.ANOMALY
+    assert compared(asking("down", *usual), asking("down", *usual, repeat(row(lost=1)))).code == ExitCode.ANOMALY
+    lacking = asking("whole-again", *[repeat(row(whole_again=None))] * 6)
+    assert compared(lacking, lacking).code == ExitCode.UNKNOWN
+
+
+@pytest.mark.parametrize("tests", [1, 7])
+def test_the_repeats_for_one_odd_run_suffice_and_fewer_do_not(tests):
+    def judged(repeats):
+        return judge_shift(times(18) * repeats, times(7) * (repeats - 1) + times(60, width=None), 1.0, tests).judgement
+
+    repeats = repeats_for_a_shift(tests, odd=1)
+    assert (judged(repeats - 1), judged(repeats)) == ("more-repeats", "better")
+
+
+def test_a_figure_that_cannot_differ_gets_no_judgement_however_it_is_split():
+    assert can_differ(times(10, 11.3), 1.0)
+    figures = times(0, 0, 0, 0, 1.1, 1.1, 1.1, 1.1)
+    assert not can_differ(figures, 1.0)
+    for a, b in ((figures[:4], figures[4:]), (figures[4:], figures[:4])):
+        assert judge_shift(a, b, 1.0, 1).judgement not in ("worse", "better")
+
+
+def test_at_most_five_of_a_hundred_equal_sides_differ_even_if_all_figures_scatter_widely():
+    draw = random.Random(3)
+
+    def judged():
+        a, b = ([Figure(value, value) for value in (draw.expovariate(1) for _ in range(6))] for _ in "ab")
+        return judge_shift(a, b, 0, 7).judgement
+
+    wrong = sum(any(judged() in ("worse", "better") for _ in range(7)) for _ in range(DRAWS))
+    assert 0 < wrong <= 0.05 * DRAWS
