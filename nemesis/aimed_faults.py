@@ -19,7 +19,7 @@ from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.churn import attempt
-from quorumquake.nemesis.effects import Late
+from quorumquake.nemesis.effects.links import Impaired, late_links
 from quorumquake.nemesis.fault import InstantFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
@@ -40,7 +40,7 @@ _Order = Callable[[float], Coroutine[Any, Any, Evidence]]
 class Trap(NamedTuple):
     """The delays and held requests that are in force while a region changes, and their timing."""
 
-    late: Sequence[Late] = ()  # the delayed links
+    late: Sequence[Impaired] = ()  # the delayed links
     caught: Sequence[str] = ()  # the kinds of requests to the region that are held; the order waits for one of them
     shielded: str = ""  # after the catch, other kinds of requests to this store and its other regions wait too
     before_s: float = 0  # from the catch to the order
@@ -252,7 +252,7 @@ class DeafLeader(_Aimed):
         """
         others = tuple(store for store in topology.stores if store != place.leader)
         late_s = self.LATE_MS / 1000
-        return Trap([Late(others, place.leader, self.LATE_MS)], before_s=late_s, after_s=late_s)
+        return Trap([late_links(others, place.leader, self.LATE_MS)], before_s=late_s, after_s=late_s)
 
 
 class LateHeir(_Aimed):
@@ -269,7 +269,7 @@ class LateHeir(_Aimed):
 
         PD's report of the change is late too, so the writes do not wait for it.
         """
-        late = [Late(topology.pds, next_leader, self.LATE_MS)]
+        late = [late_links(topology.pds, next_leader, self.LATE_MS)]
         return Trap(late, caught=("prewrite", "write"), shielded=next_leader, before_s=0.2, release_s=0.4, after_s=0.4)
 
 

@@ -10,11 +10,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.cluster.api import CLIENTS, Link
 from quorumquake.cluster.facilities import UserHosts
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.fault import Injection
 from quorumquake.nemesis.membership_faults import RollingRestart
 from quorumquake.nemesis.network_faults import SINGLE_NODE, Degrade, Partition
@@ -23,6 +25,7 @@ from quorumquake.nemesis.process_faults import Kill, Pause, Stop
 from quorumquake.nemesis.registry import is_own
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
+from quorumquake.nemesis.sides import has_sides, usual_links
 from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.nemesis.targets import CHOSEN, entries_of, role_of
 
@@ -99,12 +102,28 @@ def _why_not(fault: PlannedFault, file: HostsFile) -> str:
     """Return why the hosts file forbids a fault on its targets, or on any node that may lead by then; else empty."""
     if fault.kind not in OF_NODES:
         return ""
+    if has_sides(fault.plan) and (reason := _why_not_links(usual_links(fault.plan, list(file.nodes)).links, file)):
+        return reason
     on = fault.plan["on"]
     roles = {role_of(entry) for entry in entries_of(on)}
     reasons = [why_not_on(fault.kind, name, file) for name, node in file.nodes.items() if node.role in roles]
     if on in CHOSEN:  # it chooses among the allowed nodes
         return reasons[0] if all(reasons) else ""
     return next(filter(None, (file.why_not(_hit(fault.kind, fault.plan["nodes"], file)), *reasons)), "")
+
+
+def _why_not_links(links: Sequence[Link], file: HostsFile) -> str:
+    """Return why a fault cannot hit just these links; empty if it can. Packet filters see only addresses."""
+    for link in links:
+        if CLIENTS not in link:
+            sources, targets = (file.with_neighbours([end]) for end in link)
+            if link[0] in targets:
+                return f"{link[0]} and {link[1]} share an address, so the link between them cannot have a fault"
+            if more := [(a, b) for a in sources for b in targets if (a, b) not in links]:
+                return (
+                    f"it would also hit {link_words(more)}, because these nodes share addresses: add them to its sides"
+                )
+    return ""
 
 
 def forbidden_nodes(kind: str, hosts: UserHosts | None) -> list[str]:
@@ -142,7 +161,7 @@ async def admit(kind: str, injection: Injection, hosts: UserHosts) -> None:
         injection.targets = list(own.stops or filter(None, [own.on]))
     elif kind in OF_NODES:
         injection.targets = _hit(kind, injection.targets, file)
-        if reason := file.why_not(injection.targets):
+        if reason := _why_not_links(injection.links, file) or file.why_not(injection.targets):
             raise NotApplicable(reason)
     else:
         return

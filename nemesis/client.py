@@ -25,6 +25,7 @@ from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of, until
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
@@ -292,6 +293,10 @@ class NemesisClient:
             with contextlib.suppress(Exception):  # the effects then stay registered, for the stop or heal_all
                 await self._undo(active)
             raise
+        if injection.links:
+            evidence = Evidence(
+                evidence.verified, {LINKS: [f"{a}>{b}" for a, b in injection.links]} | evidence.measured
+            )
         return injection.targets, evidence
 
     async def _stop(self, fault: Fault, fault_id: int) -> Performed:

@@ -11,7 +11,7 @@ from typing import Final, Protocol, cast
 from quorumquake.cluster.api import CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, Evidence
 from quorumquake.cluster.connections.proxy import Direction, Proxy
 from quorumquake.harness.core.op import COMMIT_DEADLINE_US, Op, transactions_in
-from quorumquake.nemesis.effects import Unreachable
+from quorumquake.nemesis.effects.links import lost_by_clients
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
 from quorumquake.nemesis.situation import NotApplicable, Situation
 from quorumquake.nemesis.targets import FaultParams, find_available_targets
@@ -89,7 +89,7 @@ class ClientPartition(LastingFault):
         targets = find_available_targets(plan, situation, [*situation.down, *others])
         if not routes.keys() >= set(targets):
             raise NotApplicable(f"the clients do not reach {', '.join(targets)} through the proxy")
-        return Injection(targets, [Unreachable(tuple(targets))])
+        return Injection(targets, [lost_by_clients(targets)])
 
 
 class _ConnectionFault(InstantFault):

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from quorumquake.cluster.api import Cluster, Evidence, Faults
+from quorumquake.cluster.api import Cluster, Evidence, Faults, Link
 from quorumquake.harness.config.option_types import OptionType
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
@@ -47,11 +47,13 @@ class Injection(msgspec.Struct):
         targets: the nodes that it is aimed at.
         effects: the effects to inject at the same moment.
         then: the effects to inject after those are in force.
+        links: the links between the two sides of a fault of the network, for the history.
     """
 
     targets: list[str]
     effects: Sequence[Effect]
     then: Sequence[Effect] = ()
+    links: Sequence[Link] = ()
 
 
 class Parameter(msgspec.Struct, frozen=True):
@@ -185,6 +187,13 @@ class Fault(ABC):
 
     def prepare_cluster(self, cluster: Cluster) -> None:  # noqa: B027 (most faults need nothing)
         """Ask a cluster that has not started for what the fault needs. Called if the schedule has such a fault."""
+
+    def prepare_plan(self, plan: FaultParams, cluster: Cluster) -> None:  # noqa: B027 (most plans need nothing)
+        """Do the same for one plan. Raise EnvironmentFailure if the cluster has the kind, but not such a plan."""
+
+    def describe_links(self, plan: FaultParams) -> str:  # noqa: ARG002
+        """Return in words on which links a plan acts; empty for a fault that is not one of the network."""
+        return ""
 
     async def around_injection(self, faults: Faults, targets: Sequence[str], inject: Change) -> Evidence:
         """Call ``inject``, which applies the effects of a lasting fault. An override adds steps that are no effects."""

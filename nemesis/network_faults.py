@@ -1,7 +1,7 @@
 """Faults of the network between servers: partitions, lost zones, and links that lose, delay or throttle messages.
 
-Clients reach every server at all times. So they can still talk to a leader that has lost its peers, which is what makes
-such a leader dangerous.
+In a drawn partition, clients reach every server. So they can still talk to a leader that has lost its peers, which is
+what makes such a leader dangerous. Only a scenario can name links by two sides and a direction: see ``sides.py``.
 """
 
 from __future__ import annotations
@@ -9,14 +9,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Cut, Degradation
+from msgspec.structs import replace
+
+from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Cluster, Cut, Degradation
 from quorumquake.harness.config.option_types import choice, text, whole_number
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.effects import Dead, Degraded, Severed
 from quorumquake.nemesis.fault import MIDDLE_MS, Injection, LastingFault, Parameter
 from quorumquake.nemesis.process_faults import Kill
+from quorumquake.nemesis.sides import OTHERS, complete_sides, describe_sides, has_sides, inject_between, prepare_links
 from quorumquake.nemesis.situation import PD, Situation, Topology
 from quorumquake.nemesis.targets import (
     FaultParams,
@@ -71,6 +75,10 @@ class Partition(LastingFault):
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's shape and targets. By default the targets lose all other servers."""
+        if has_sides(given):
+            if "shape" in given or "lost" in given:
+                raise UsageError("to and direction replace shape and lost: give only one of the two forms")
+            return self.with_parameters(given, topology, complete_sides(given, topology))
         shape = choice(*dict(SHAPES)).read(given.get("shape", "alone"), "shape")
         if not _cuts_a_link(shape, topology):
             raise UsageError(f"the cluster has too few servers for the shape {shape}")
@@ -83,7 +91,7 @@ class Partition(LastingFault):
         if not cut_of(plan, targets["nodes"], topology).links:
             raise UsageError(
                 f"this partition cuts no link, because the shape {shape} leaves {', '.join(targets['nodes'])} no other "
-                "side: change the targets, or give each of them a partition of its own at the same time"
+                "side: change the targets, or repeat them as `to`, which cuts them off from each other"
             )
         return self.with_parameters(given, topology, plan)
 
@@ -103,8 +111,24 @@ class Partition(LastingFault):
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Find the targets, and return the effect that cuts the links of the plan's shape around them."""
+        if has_sides(plan):
+            return inject_between(plan, situation, None)
         targets = find_targets(plan, situation)
         return Injection(targets, [Severed(cut_of(plan, targets, situation.topology))])
+
+    def prepare_plan(self, plan: FaultParams, cluster: Cluster) -> None:
+        """Check that the cluster can cut the links between two sides."""
+        if has_sides(plan):
+            prepare_links(plan, cluster, None)
+
+    def describe_links(self, plan: FaultParams) -> str:
+        """Return the links that the plan cuts, in words."""
+        if has_sides(plan):
+            return describe_sides(plan)
+        if plan["shape"] in ("ring", "bridge"):  # they cut only links between their own nodes
+            return link_words(cut_of(plan, plan["nodes"], Topology((), ())).links)
+        other = "the other stores" if plan["shape"] == "from-stores" else OTHERS
+        return describe_sides({**plan, "direction": plan.get("lost", "both")}, other)
 
 
 def _cuts_a_link(shape: str, topology: Topology) -> bool:
@@ -163,17 +187,56 @@ OTHER_ASPECTS = {
     "rate": ("kbit", (256, 1_000, 4_000, 16_000)),
 }
 PPM = whole_number(0, 1_000_000)
+LONGEST_DELAY_MS: Final = 10_000  # the measurement waits for it several times
 
 
-class Degrade(LastingFault):
+class _Degrading(LastingFault):
+    """Degrades the whole network of its targets, or only the links between two sides."""
+
+    needs = ("degrade",)
+    aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values. For single links, ``prepare_plan`` checks what the cluster can do."""
+        if not has_sides(given):
+            return super().complete(given, topology)
+        plan = self.with_parameters(given, replace(topology, aspects=ASPECTS), complete_sides(given, topology))
+        if plan.get("duplicate_ppm") or plan.get("reorder_ppm"):
+            raise UsageError("duplicate_ppm and reorder_ppm act on whole nodes: omit them, or to and direction")
+        if _degradation(plan) == Degradation():
+            raise UsageError("it changes no link without one of loss_ppm, delay_ms and kbit")
+        whole_number(0, LONGEST_DELAY_MS).read(plan["delay_ms"], "delay_ms of single links")
+        return plan
+
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return the target nodes, and the effects that degrade their network or their links as the plan says."""
+        if has_sides(plan):
+            return inject_between(plan, situation, _degradation(plan))
+        targets = find_targets(plan, situation)
+        return Injection(targets, [Degraded(tuple(targets), _degradation(plan))])
+
+    def prepare_plan(self, plan: FaultParams, cluster: Cluster) -> None:
+        """Check that the cluster can degrade the links between two sides."""
+        if has_sides(plan):
+            prepare_links(plan, cluster, _degradation(plan))
+
+    def describe_links(self, plan: FaultParams) -> str:
+        """Return the links that the plan degrades, in words."""
+        return describe_sides(plan) if has_sides(plan) else "to all servers and clients"
+
+
+def _degradation(plan: FaultParams) -> Degradation:
+    others = {name: plan[name] for name, _ in OTHER_ASPECTS.values() if name in plan}
+    return Degradation(loss_ppm=plan.get("loss_ppm", 0), delay_ns=plan["delay_ms"] * MILLISECOND, **others)
+
+
+class Degrade(_Degrading):
     """The messages of some nodes are lost, delayed, repeated, reordered or throttled, if the machine supports it."""
 
     kind = "network"
     slows = True
     wording = Partition.wording
-    needs = ("degrade",)
     needs_one_of = ASPECTS
-    aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))
     parameters = (
         Parameter("loss_ppm", PPM, default=0, aspect="loss"),
         Parameter("delay_ms", whole_number(0, 60_000), default=0, aspect="delay"),
@@ -193,13 +256,6 @@ class Degrade(LastingFault):
             plan[name] = stream.choice(values)
         return plan
 
-    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return the target nodes, and the effect that degrades their network as the plan says."""
-        targets = find_targets(plan, situation)
-        others = {name: plan[name] for name, _ in OTHER_ASPECTS.values() if name in plan}
-        how = Degradation(loss_ppm=plan["loss_ppm"], delay_ns=plan["delay_ms"] * MILLISECOND, **others)
-        return Injection(targets, [Degraded(tuple(targets), how)])
-
 
 def _available_ways(topology: Topology) -> list[str]:
     """Return the ways in which this cluster can degrade its network. ``both`` means loss and delay together."""
@@ -213,25 +269,18 @@ def _available_ways(topology: Topology) -> list[str]:
 HOW: Final = ("dead", "cut")
 
 
-class Delay(LastingFault):
+class Delay(_Degrading):
     """The messages of some nodes are late. Unlike ``Degrade``, it also works on a kernel without netem."""
 
     kind = "delay"
     wording = ("slow network", "slow networks")
-    needs = ("degrade",)
     needs_one_of = ("delay", QUEUED_DELAY)
     in_all = False
-    aims_at = Degrade.aims_at
-    parameters = (Parameter("delay_ms", whole_number(1, 2_000), default=100),)
+    parameters = (Parameter("delay_ms", whole_number(1, LONGEST_DELAY_MS), default=100),)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets and the delay."""
         return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAYS_MS)}
-
-    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return the target nodes, and the effect that delays their messages by the plan's ``delay_ms``."""
-        targets = find_targets(plan, situation)
-        return Injection(targets, [Degraded(tuple(targets), Degradation(delay_ns=plan["delay_ms"] * MILLISECOND))])
 
 
 class ZoneLoss(LastingFault):
@@ -264,6 +313,10 @@ class ZoneLoss(LastingFault):
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
         """Return the percentages of short, middle and long zone losses: mostly long, to allow for elections."""
         return (10, 30, 60)
+
+    def describe_links(self, plan: FaultParams) -> str:
+        """Return the links that the plan cuts, in words."""
+        return f"zone={plan['zone']} <-> {OTHERS}" if plan["how"] == "cut" else ""
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the servers of the plan's zone, and effects that kill them or cut them off from all others."""

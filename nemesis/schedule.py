@@ -29,6 +29,7 @@ from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.steps import in_order
 from quorumquake.nemesis.targets import FaultParams, describe_targets
 
+_OF_TARGETS: Final = ("on", "nodes", "key", "to", "to_nodes", "direction")  # a plan has words for these
 PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most faults
 
 # The usual time until clients succeed again after a leader has gone, without and with the settings of --deep.
@@ -141,7 +142,9 @@ def _why_no_duration(kind: Fault, duration_ns: int) -> str:
 def describe_fault(fault: PlannedFault) -> str:
     """Return the line of a fault in a plan."""
     duration = f"for {exact_seconds(fault.duration)}" if fault.duration else ""
-    details = [f"{name} {_text(value)}" for name, value in fault.plan.items() if name not in {"on", "nodes", "key"}]
+    details = [f"{name} {_text(value)}" for name, value in fault.plan.items() if name not in _OF_TARGETS]
+    if fault.kind in FAULTS and (links := FAULTS[fault.kind].describe_links(fault.plan)):
+        details.append(f"links {links}")
     if "on" in fault.plan:
         details.insert(0, describe_targets(fault.plan))
     elif "key" in fault.plan:

@@ -11,6 +11,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.fault_table import WHILE_HELD, kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
+from quorumquake.harness.history.links import link_words, links_in
 from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.losses import FORBIDDEN_LOSSES
 
@@ -21,6 +22,7 @@ _ROLES: Final = {
     "pd-follower": ", a follower of PD,",
     "most-leaders": ", the store with most leaders,",
 }
+_LINKS_LIMIT: Final = 200  # characters
 _CUT_OFF: Final = ("alone", "from-stores")  # shapes of partitions
 _OF_RECOVERIES: Final = ("recovery-failed", "timestamps-went-back", "missing-account", "wrong-balance")
 _UNPROVED: Final = ", but nothing proves that it took effect"
@@ -61,6 +63,9 @@ def fault_sentence(fault: InjectedFault) -> str:
     nodes = listed([printable(target, 40) for target in fault.targets])
     nodes = nodes if len(fault.targets) <= _NAMED else count(len(fault.targets), "node")
     template = _template_of(fault)
+    if fault.verified and (links := links_in(fault.measured)):
+        verb = {"partition": "cut", "delay": "slow"}.get(fault.kind, "degraded")
+        return f"The links {printable(link_words(links), _LINKS_LIMIT)} were {verb} {when}."
     if not fault.verified or not template or ("{nodes}" in template and not nodes):
         named = f"fault {printable(fault.kind.removeprefix('own:'), 40)}{f' on {nodes}' if nodes else ''}"
         caveat = "" if fault.verified else _UNPROVED

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from quorumquake.harness.core.text import listed
+from quorumquake.harness.history.links import CLIENTS
 from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Sweep
 
 PROMPT_MS: Final = 1_000  # for a server's answer to another call, and for the harness's own waits
@@ -36,6 +37,8 @@ class Circumstances:
     def excuses(self, attempt: Attempt) -> bool:
         """Return whether a fault or a lock suspends the promise, or the probe itself was at fault."""
         if self._faults.excuses or attempt.lock in ("untried", "alive") or not attempt.voters:
+            return True
+        if attempt.kind == "library" and CLIENTS in self._faults.weak:  # only the library uses the clients' links
             return True
         if self._waits_for_others(attempt) and self._faults != Conditions():
             return True

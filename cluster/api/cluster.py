@@ -81,6 +81,7 @@ FAULT_ABILITIES: Final = {
 ASPECTS: Final = ("loss", "delay", "duplicate", "reorder", "rate")
 # It can also delay by queues of the packet filter. Only faults that ask for this use it, so old seeds keep theirs.
 QUEUED_DELAY: Final = "queued_delay"
+LINK_RATE: Final = "link_rate"  # ``degrade_links`` can limit the rate
 
 # The harness can kill its own clients, if they run in processes of their own.
 KILL_CLIENT: Final = "kill_client"

@@ -26,7 +26,7 @@ class Evidence(msgspec.Struct):
 
 
 class Degradation(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How to degrade a node's network. The default, all 0, means no degradation.
+    """How to degrade a node's network, or some links. The default, all 0, means no degradation.
 
     Attributes:
         loss_ppm: messages to lose, in parts per million.
@@ -42,11 +42,27 @@ class Degradation(msgspec.Struct, frozen=True, omit_defaults=True):
     reorder_ppm: int = 0
     kbit: int = 0
 
+    @staticmethod
+    def worst(several: Sequence[Degradation]) -> Degradation:
+        """Return the worst value of each aspect."""
+        return Degradation(
+            max((how.loss_ppm for how in several), default=0),
+            max((how.delay_ns for how in several), default=0),
+            max((how.duplicate_ppm for how in several), default=0),
+            max((how.reorder_ppm for how in several), default=0),
+            min((how.kbit for how in several if how.kbit), default=0),
+        )
+
+
+SILENCE: Final = Degradation(loss_ppm=1_000_000)  # how the links of the clients are cut
+
+Link = tuple[str, str]  # source and destination
+
 
 class Cut(msgspec.Struct, frozen=True):
-    """A partition: the directed links (source, destination), as names of nodes, whose messages are dropped."""
+    """The directed links that a fault cuts or degrades. Their ends are names of nodes, or ``CLIENTS``."""
 
-    links: tuple[tuple[str, str], ...]
+    links: tuple[Link, ...]
 
     @staticmethod
     def between(left: Iterable[str], right: Iterable[str]) -> Cut:
@@ -60,6 +76,28 @@ class Cut(msgspec.Struct, frozen=True):
         """Cut only the links from ``sources`` to ``destinations``."""
         others = sorted(set(destinations))
         return Cut(tuple((a, b) for a in sorted(set(sources)) for b in others if a != b))
+
+
+class LinkFaults:
+    """The degradations of single links that are in force. Where they overlap, a link has the worst of them."""
+
+    def __init__(self) -> None:
+        self._in_force: dict[tuple[Cut, Degradation], None] = {}
+
+    def __bool__(self) -> bool:
+        """Return whether any is in force."""
+        return bool(self._in_force)
+
+    def switch(self, cut: Cut, how: Degradation, *, on: bool) -> None:
+        """Add a degradation, or remove it."""
+        if on:
+            self._in_force[cut, how] = None
+        else:
+            self._in_force.pop((cut, how), None)
+
+    def of(self, link: Link) -> Degradation:
+        """Return the degradation of one link."""
+        return Degradation.worst([how for cut, how in self._in_force if link in cut.links])
 
 
 class Failpoint(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -111,11 +149,18 @@ class Network(Protocol):
         ...
 
 
-class ClientNetwork(Protocol):
-    """The ability to cut the links between the harness's clients and nodes. ``Faults`` does not require it."""
+class Links(Protocol):
+    """The ability to degrade single links. ``Faults`` does not require it."""
 
-    async def cut_off_clients(self, nodes: Sequence[str], *, on: bool) -> Evidence:
-        """Let no data pass between the clients and these nodes, or let it pass again."""
+    async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:
+        """Add loss, delay or a limited rate to these links between servers, or take it away. Other faults stay.
+
+        Unless it ``measures``, it only reads its rules back, which is quicker.
+        """
+        ...
+
+    async def degrade_clients(self, cut: Cut, how: Degradation, *, on: bool) -> Evidence:
+        """Do the same to links that begin or end at ``CLIENTS``. The harness's own calls do not use these links."""
         ...
 
 
@@ -215,7 +260,7 @@ class Place(msgspec.Struct, frozen=True):
 
 
 class Aims(Protocol):
-    """The ability to locate a region, choose its leader and delay single links. ``Faults`` does not require it."""
+    """The ability to locate a region and choose its leader. ``Faults`` does not require it."""
 
     async def place_of(self, key: bytes) -> Place | None:
         """Return where the region of ``key`` is; None if it has no leader."""
@@ -223,10 +268,6 @@ class Aims(Protocol):
 
     async def hand_over(self, key: bytes, store: str) -> Evidence:
         """Let a store lead the region of ``key``. If it has no replica, it gets one by a snapshot."""
-        ...
-
-    async def delay_links(self, sources: Sequence[str], node: str, ms: int) -> Evidence:
-        """Delay what these nodes send to one node, and nothing else; 0 removes the delay."""
         ...
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
+import time
 from collections.abc import Iterator
 from functools import partial
 from typing import Final
@@ -18,6 +20,8 @@ Address = tuple[str, int]
 
 LOOPBACK: Final = "127.0.0.1"
 _CHUNK: Final = 1 << 16  # bytes
+_MOST_CHUNKS: Final = 1_000  # under way in one direction of a connection
+_CHANGE_S: Final = 0.1  # how soon waiting data notices that its link has changed
 
 
 class Direction:
@@ -54,34 +58,89 @@ class Direction:
             self.waiting -= size
 
 
+class RouteLink(Direction):
+    """One direction of the path to one server, as a link of a network.
+
+    Attributes:
+        latency_s: how long the data is under way. Unlike ``delay_s``, it does not hold up the data behind it.
+        kbit: the most kilobits a second; 0 for no limit.
+        passed: the bytes that have passed since the last ``change``.
+        fastest_s: the shortest time that one of them was under way.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.change(is_cut=False)
+
+    def change(self, *, is_cut: bool, latency_s: float = 0.0, kbit: int = 0) -> None:
+        """Set the state of the link, and begin to count anew."""
+        (self.hold if is_cut else self.release)()
+        self.latency_s = latency_s
+        self.kbit = kbit
+        self.passed = 0
+        self.fastest_s = math.inf
+        self._changed_at = self._free_at = time.monotonic()
+
+    async def carry(self, size: int, sent_at: float) -> None:
+        """Wait until a chunk of data of this size has crossed the link."""
+        if self.kbit:
+            self._free_at = max(self._free_at, sent_at) + size * 8 / (1000 * self.kbit)
+        due = (self._free_at if self.kbit else sent_at) + self.latency_s
+        began = time.monotonic()
+        while self._changed_at <= began and (left_s := due - time.monotonic()) > 0:  # noqa: ASYNC110
+            await asyncio.sleep(min(left_s, _CHANGE_S))
+        await self.admit(size)
+        if sent_at >= self._changed_at:
+            self.passed += size
+            self.fastest_s = min(self.fastest_s, time.monotonic() - sent_at)
+
+
 class Route:
     """The path through the proxy to one server.
 
     Attributes:
         server: its address.
         carries_commits: whether the proxy's two directions and ``cut`` act on it.
-        link: both directions of this route alone.
+        requests: the link from the clients to this server.
+        replies: the link back.
         connections: the number of its connections.
     """
 
     def __init__(self, server: Address, *, carries_commits: bool) -> None:
         self.server = server
         self.carries_commits = carries_commits
-        self.link = Direction()
+        self.requests, self.replies = RouteLink(), RouteLink()
         self.connections = 0
 
-    async def forward(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, direction: Direction) -> None:
+    async def forward(
+        self, source: asyncio.StreamReader, target: asyncio.StreamWriter, link: RouteLink, direction: Direction
+    ) -> None:
         """Copy data until one side ends, and then close the target."""
-        with contextlib.closing(target), contextlib.suppress(OSError):
-            while data := await source.read(_CHUNK):
-                await self.link.admit(len(data))
-                if self.carries_commits:
-                    await direction.admit(len(data))
-                if target.is_closing():
-                    return
-                target.write(data)
-                await target.drain()
-            await self.link.admit(0)  # the end does not cross a partition either
+        under_way: asyncio.Queue[tuple[bytes, float]] = asyncio.Queue(_MOST_CHUNKS)
+
+        async def read() -> None:
+            with contextlib.suppress(OSError):
+                while data := await source.read(_CHUNK):
+                    await under_way.put((data, time.monotonic()))
+                    if not link.latency_s:  # leave further data with the sender, as long as this waits
+                        await under_way.join()
+            await under_way.put((b"", time.monotonic()))  # the end does not cross a partition either
+
+        reading = asyncio.create_task(read())
+        try:
+            with contextlib.closing(target), contextlib.suppress(OSError):
+                while True:
+                    data, sent_at = await under_way.get()
+                    await link.carry(len(data), sent_at)
+                    if data and self.carries_commits:
+                        await direction.admit(len(data))
+                    if not data or target.is_closing():
+                        return
+                    target.write(data)
+                    await target.drain()
+                    under_way.task_done()
+        finally:
+            reading.cancel()
 
 
 class Proxy:
@@ -159,7 +218,8 @@ class Proxy:
             self._servers[client] = server
         try:
             await asyncio.gather(
-                route.forward(requests, server, self.requests), route.forward(replies, client, self.replies)
+                route.forward(requests, server, route.requests, self.requests),
+                route.forward(replies, client, route.replies, self.replies),
             )
         finally:
             route.connections -= 1

@@ -6,14 +6,15 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.cluster.api import Degradation, Evidence
+from quorumquake.cluster.api import Degradation, Evidence, Link
 from quorumquake.cluster.linux import netfilter
-from quorumquake.cluster.linux.links import Link, LinkResult, flood_links
+from quorumquake.cluster.linux.links import LinkResult, flood_links
 from quorumquake.cluster.linux.machine import Machine
 from quorumquake.harness.system.aio import all_of
 
 MILLION: Final = 1_000_000
 _SLOW_KBIT: Final = 1_000  # at a lower rate, many datagrams would take seconds
+_LEAST_DATAGRAMS: Final = 20  # for each single link
 _LATE_S: Final = 0.5  # how late a datagram may be, in addition to an injected delay
 
 
@@ -42,8 +43,7 @@ async def measure_degradation(
     results = await flood_links(nodes, links, count, _LATE_S + how.delay_ns / 1e9)
     sent = sum(result.sent for result in results.values())
     lost = sent - sum(result.arrived for result in results.values())
-    expected = count * sum(chances)
-    margin = 5 * math.sqrt(count * sum(chance * (1 - chance) for chance in chances)) + 3
+    expected, margin = _expected_loss(count, chances)
     measured: dict[str, Any] = {"sent": sent, "lost": lost, "expected": round(expected)}
     if lossy:
         measured["dropped"] = await _dropped_by_loss(lossy) - dropped_before
@@ -52,6 +52,50 @@ async def measure_degradation(
     has_arrived = lost < sent or min(chances, default=0) > 0.9
     shaped = _judge_leaving([results[link] for link in links if link[0] in degraded], how)
     return Evidence(bool(links) and has_arrived and is_plausible and shaped.verified, measured | shaped.measured)
+
+
+def _expected_loss(count: int, chances: Sequence[float]) -> tuple[float, float]:
+    """Return how many datagrams links with these chances lose of ``count`` each, and a margin for that number."""
+    return count * sum(chances), 5 * math.sqrt(count * sum(chance * (1 - chance) for chance in chances)) + 3
+
+
+async def measure_links(
+    nodes: Mapping[str, Machine],
+    groups: Mapping[str, Sequence[Link]],
+    planned: Mapping[Link, Degradation],
+    changed: Degradation,
+) -> Evidence:
+    """Send datagrams over groups of links; return evidence of whether they have the ``planned`` loss and delay.
+
+    For each group, the evidence has its ``links``, the datagrams ``sent``, ``lost`` and ``expected`` to be lost, and
+    ``fastest_ns``. ``wrong`` lists the links that differ from their plan. ``changed`` is what a fault has just added or
+    removed: a link is too late only if it is later than its plan by that delay, and by more than a busy machine needs.
+    """
+    count = max(_LEAST_DATAGRAMS, _datagrams_for(changed) // max(1, len(planned)))
+    longest_ns = max((how.delay_ns for how in planned.values()), default=0)
+    results = await flood_links(nodes, list(planned), count, _LATE_S + longest_ns / 1e9)
+    slack_ns = max(changed.delay_ns, _LATE_S * 1e9)
+    wrong = [f"{a}>{b}" for (a, b), how in planned.items() if not _fits(results[a, b], how, slack_ns)]
+    measured: dict[str, Any] = {"wrong": wrong}
+    verified = not wrong
+    for name, links in groups.items():
+        if links:
+            lost = sum(count - results[link].arrived for link in links)
+            expected, margin = _expected_loss(count, [planned[link].loss_ppm / MILLION for link in links])
+            fastest = min((results[link].fastest_ns for link in links if results[link].arrived), default=0)
+            measured[name] = {"links": len(links), "sent": count * len(links), "lost": lost}
+            measured[name] |= {"expected": round(expected), "fastest_ns": fastest}
+            verified &= lost >= expected - margin
+    return Evidence(verified, measured)
+
+
+def _fits(result: LinkResult, how: Degradation, slack_ns: float) -> bool:
+    """Whether one link has this loss and this delay. A limited rate may lose and delay any number of datagrams."""
+    expected, margin = _expected_loss(result.sent, [how.loss_ppm / MILLION])
+    surplus = result.sent - result.arrived - expected
+    if surplus < -margin or (result.arrived and not how.reorder_ppm and result.fastest_ns < how.delay_ns):
+        return False
+    return bool(how.kbit) or (surplus <= margin and result.fastest_ns < how.delay_ns + slack_ns)
 
 
 def _judge_leaving(leaving: Sequence[LinkResult], how: Degradation) -> Evidence:

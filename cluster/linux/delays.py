@@ -10,24 +10,23 @@ import asyncio
 import contextlib
 import socket
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, cast
 
 import msgspec
 
-from quorumquake.cluster.api import QUEUED_DELAY, Degradation, Evidence
+from quorumquake.cluster.api import CLIENTS, QUEUED_DELAY, Cut, Degradation, Evidence, Link, LinkFaults
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delay_queue import OTHERS, DelayProcess, read_table, write_table
-from quorumquake.cluster.linux.links import Link
 from quorumquake.cluster.linux.machine import Machine, SharesSockets
 from quorumquake.cluster.linux.network import PEERS, NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.system.aio import all_of
 
-CLIENTS: Final = "clients"  # as the source of a link
 ATTEMPTS: Final = 3  # to measure a round trip; the fastest counts
 _CLOSE_MS: Final = 3  # a result that is so close to the plan needs no further attempt
+_LONG_MS: Final = 2_000  # nor does a longer round trip
 _LATE_S: Final = 0.3  # how much longer than planned the first attempt may take; each further one gets twice as much
 
 
@@ -52,7 +51,6 @@ class Delays:
         self._zones: Zones | None = None
         self._zone_of: Mapping[str, str] = {}
         self._slow_ms: dict[str, int] = {}  # what a fault adds to the messages from a node
-        self._late_ms: dict[Link, int] = {}  # and to those of single links
         self._otherwise: frozenset[str] = frozenset()  # the nodes that ``networks`` degrades
         self._processes: dict[str, DelayProcess] = {}
         self._lock = asyncio.Lock()
@@ -101,40 +99,46 @@ class Delays:
         This does not use our packet-delaying processes. Calls that change a link's delay wait meanwhile.
         """
         async with self._lock:
-            return await self._networks.degrade(nodes, how, [link for link, ms in self._late_ms.items() if ms])
+            return await self._networks.degrade(nodes, how)
 
-    async def delay_links(self, sources: Sequence[str], node: str, ms: int) -> Evidence:
-        """Delay what these nodes send to one node. The rules are read back; a measurement would take too long.
+    async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:
+        """Add a degradation to single links, or remove it. Queues provide its delay, also on a kernel with netem.
 
         Raises:
-            EnvironmentFailure: the node does not have the rules.
+            EnvironmentFailure: a node does not take the rules.
         """
         async with self._lock:
-            self._late_ms |= {(source, node): ms for source in sources}
-            await self._apply(only=node)
-        return Evidence(verified=True, measured={"from": list(sources), "to": node, "delay_ms": ms})
+            await self._networks.change_links(cut, how, on=on)
+            if how.delay_ns:
+                await self._apply(only={target for _, target in cut.links})
+            if not measures:
+                return Evidence(True, {"links": len(cut.links), "delay_ms": how.delay_ns // MILLISECOND if on else 0})
+            return await self._networks.verify_links(cut, how, lambda link: self._one_way_ms(*link) * MILLISECOND)
+
+    def _late_ms(self, source: str, target: str) -> int:
+        return -(-self._networks.link_faults.of((source, target)).delay_ns // MILLISECOND)
+
+    def _one_way_ms(self, source: str, target: str) -> int:
+        """Return how long the packets of a link between two nodes wait: for the distance, and for all faults."""
+        zones = self._zones
+        distance = zones.one_way_ms(self._zone_of.get(source, ""), self._zone_of.get(target, "")) if zones else 0
+        return distance + self._late_ms(source, target) + self._slow_ms.get(source, 0)
 
     def _planned_ms(self, source: str, target: str) -> int:
         """Return the intended round trip of a link in ms: the distance of its zones plus all injected delays."""
         zones = self._zones
         zone_of = self._zone_of
         distance = zones.round_trip_ms(zone_of.get(source, ""), zone_of.get(target, "")) if zones else 0
-        late = self._late_ms.get((source, target), 0) + self._late_ms.get((target, source), 0)
+        late = self._late_ms(source, target) + self._late_ms(target, source)
         return distance + late + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
 
     def _table(self, target: str, nodes: Sequence[Machine]) -> dict[str, int]:
         """Return the delays of packets that arrive at ``target``, in ms by source address; empty if all are 0."""
-        zones = self._zones
-        zone_of = self._zone_of
         table = {OTHERS: self._planned_ms(CLIENTS, target)}
-        for node in nodes:
-            if node.name != target:
-                distance = zones.one_way_ms(zone_of.get(node.name, ""), zone_of.get(target, "")) if zones else 0
-                late = self._late_ms.get((node.name, target), 0)
-                table[node.address] = distance + late + self._slow_ms.get(node.name, 0)
+        table |= {node.address: self._one_way_ms(node.name, target) for node in nodes if node.name != target}
         return table if any(table.values()) else {}
 
-    async def _apply(self, only: str = "") -> None:
+    async def _apply(self, only: Collection[str] | None = None) -> None:
         nodes = self._nodes()
         for name in self._processes.keys() - {node.name for node in nodes}:
             await self._processes.pop(name).close()
@@ -146,7 +150,7 @@ class Delays:
             await self._processes[node.name].serve(table)  # it stays without a table: packets may still wait
             await write_table(node, table)
 
-        await all_of(apply(node) for node in nodes if only in ("", node.name))
+        await all_of(apply(node) for node in nodes if only is None or node.name in only)
 
     async def measure(self, links: Sequence[Link]) -> Evidence:
         """Measure round trips by connection attempts, which the kernel answers also for a dead or frozen server.
@@ -182,7 +186,7 @@ class Delays:
                         with contextlib.suppress(ConnectionRefusedError):
                             await asyncio.get_running_loop().sock_connect(stream, (target.address, target.port))
                     times.append(1000 * (time.monotonic() - began))
-                if times and times[-1] < planned_ms + _CLOSE_MS:
+                if times and (times[-1] < planned_ms + _CLOSE_MS or planned_ms > _LONG_MS):
                     break
         finally:
             for each in sockets:
@@ -209,7 +213,7 @@ class Delays:
         async with self._lock:
             self._zones = None
             self._slow_ms = {}
-            self._late_ms = {}
+            self._networks.link_faults = LinkFaults()
             try:
                 await all_of(write_table(node, {}) for node in self._nodes())
             except EnvironmentFailure as failure:

@@ -25,10 +25,9 @@ from typing import Final, cast
 
 import msgspec
 
+from quorumquake.cluster.api import Link
 from quorumquake.cluster.linux.machine import TIMED_OUT, Machine, SharesSockets
 from quorumquake.harness.system.aio import all_of
-
-Link = tuple[str, str]
 
 CUT_S: Final = 0.3  # a link counts as cut if nothing arrives for this long; an open one takes less than 1 ms
 OPEN_S: Final = 2.5  # for a link that should be open: TCP repeats a lost SYN after one second

@@ -74,7 +74,11 @@ class FilterState(msgspec.Struct, frozen=True):
 
 
 def rules_for(
-    node: str, cut: Collection[tuple[str, str]], loss: Mapping[str, int], addresses: Mapping[str, str]
+    node: str,
+    cut: Collection[tuple[str, str]],
+    loss: Mapping[str, int],
+    addresses: Mapping[str, str],
+    loss_from: Mapping[str, int],
 ) -> Rules:
     """The rules that a node needs.
 
@@ -83,13 +87,15 @@ def rules_for(
         cut: the links (source, destination) that are cut.
         loss: the loss of each node with a bad network, in ppm. A link has the loss of its worse end.
         addresses: the addresses of all nodes.
+        loss_from: the loss of single links to this node, in ppm by their source. The worse loss counts.
     """
     others = {name: address for name, address in addresses.items() if name != node}
     arriving = [Rule(address) for name, address in others.items() if (name, node) in cut]
     own = loss.get(node, 0)
     for name, address in others.items():
-        if (name, node) not in cut and loss.get(name, 0) > own:
-            arriving += [Rule(address, loss[name]), *([Rule(address, ALWAYS, "RETURN")] if own else [])]
+        ppm = max(loss.get(name, 0), loss_from.get(name, 0))
+        if (name, node) not in cut and ppm > own:
+            arriving += [Rule(address, ppm), *([Rule(address, ALWAYS, "RETURN")] if own else [])]
     if not own:
         return Rules(tuple(arriving))
     to_nodes = [Rule(address, ALWAYS, "RETURN") for address in others.values()]

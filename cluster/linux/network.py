@@ -13,17 +13,32 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import product
 from typing import Any, ClassVar, Final
 
-from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability, Cut, Degradation, Evidence
+import msgspec
+
+from quorumquake.cluster.api import (
+    ASPECTS,
+    LINK_RATE,
+    QUEUED_DELAY,
+    SILENCE,
+    Capability,
+    Cut,
+    Degradation,
+    Evidence,
+    Link,
+    LinkFaults,
+)
 from quorumquake.cluster.linux import netfilter, shaping
-from quorumquake.cluster.linux.degradation_proof import measure_degradation
-from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, probe_links, share_sockets
+from quorumquake.cluster.linux.degradation_proof import measure_degradation, measure_links
+from quorumquake.cluster.linux.links import CUT_S, LinkResult, probe_links, share_sockets
 from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.system.aio import all_of
 
 TryCommands = Callable[[Sequence[Sequence[str]]], list[CommandResult]]
 
 PEERS: Final = 4  # the number of other nodes to measure with
+_MOST_LOSS_PPM: Final = 500_000  # of a link that a probe still finds open
 _SECOND_ATTEMPT: Final = 4  # is this much longer, because queues may still have held packets in the first
 
 # What each aspect needs: commands that must work in an empty namespace, and the kernel's feature behind them.
@@ -31,13 +46,19 @@ _QDISC: Final = ("tc", "qdisc", "replace", "dev", "lo", "root")
 _DROP: Final = ("iptables", "-A", "INPUT", "-j", "DROP")
 _CUTS: Final = (("iptables-save", "-t", "filter"), ("iptables-restore", "--version"), _DROP)
 _NETEM: Final = ((*_QDISC, "netem", "delay", "1ms"),)
+_TBF: Final = (*_QDISC, "tbf", "rate", "1mbit", "burst", "4kb", "latency", "1ms")
+_SORTING: Final = (
+    (*_QDISC, "handle", "1:", "htb"),
+    ("tc", "filter", "add", "dev", "lo", "parent", "1:", "protocol", "ip", "u32", "match", "ip", "dst", "127.0.0.2"),
+)
 _NEEDED: Final[Mapping[str, tuple[Sequence[Sequence[str]], str]]] = {
     "partition": (_CUTS, ""),
     "loss": ((*_CUTS, (*_DROP, "-m", "statistic", "--mode", "random", "--probability", "0.5")), ""),
     "delay": (_NETEM, "netem"),
     "duplicate": (_NETEM, "netem"),
     "reorder": (_NETEM, "netem"),
-    "rate": (((*_QDISC, "tbf", "rate", "1mbit", "burst", "4kb", "latency", "1ms"),), "tbf"),
+    "rate": ((_TBF,), "tbf"),
+    LINK_RATE: ((_TBF, *_SORTING), "tbf, htb or u32"),
     QUEUED_DELAY: ((("iptables", "-t", "mangle", "-A", "INPUT", "-j", "NFQUEUE", "--queue-bypass"),), "NFQUEUE"),
 }
 
@@ -52,6 +73,7 @@ class NodeNetworks:
 
     Attributes:
         cut_s: a cut is verified if nothing arrives for this long.
+        link_faults: the degradations of single links. ``delays.py`` provides their delay.
     """
 
     cut_s: ClassVar[float] = CUT_S
@@ -62,6 +84,7 @@ class NodeNetworks:
         self._lock = asyncio.Lock()
         self._cuts: dict[Cut, None] = {}
         self._degraded: dict[str, Degradation] = {}
+        self.link_faults = LinkFaults()
 
     def capabilities(self) -> dict[str, Capability]:
         """Whether ``partition``, ``degrade`` and each of its aspects work on this machine, and why not.
@@ -80,7 +103,9 @@ class NodeNetworks:
         results = dict(zip(commands, tried, strict=True))
         reasons = {name: _why_unavailable(needed, feature, results) for name, (needed, feature) in _NEEDED.items()}
         if not share_sockets(self._nodes()):
-            reasons |= dict.fromkeys((*ASPECTS, QUEUED_DELAY), "the harness cannot measure it on these nodes")
+            reasons |= dict.fromkeys(
+                (*ASPECTS, QUEUED_DELAY, LINK_RATE), "the harness cannot measure it on these nodes"
+            )
         aspects = [reasons[aspect] for aspect in ASPECTS]
         reasons["degrade"] = "" if "" in aspects else "; ".join(dict.fromkeys(aspects))
         return {name: Capability.unless(reason) for name, reason in reasons.items()}
@@ -91,7 +116,7 @@ class NodeNetworks:
         The evidence contains ``links``, their number. ``before`` and ``during`` say over how many links datagrams
         arrived, and how many connection attempts were answered. ``dropped`` is the number of packets that the rules
         caught, and ``carrying`` lists links that are open by mistake. If only one direction of a link is cut,
-        ``reverse`` describes the other one.
+        ``reverse`` describes the other one. ``spared`` describes some other links of the same nodes, which must work.
 
         Raises:
             EnvironmentFailure: the rules cannot be written.
@@ -127,7 +152,7 @@ class NodeNetworks:
             await self._apply(nodes, {target for _, target in links})
             held = [link for link in links if link in self._cut_links()]
             after = await self._probe(nodes, links)
-            silent = [_text(link) for link in links if link not in held and after[link].is_silent]
+            silent = [_text(link) for link in links if self._must_carry(link) and after[link].is_silent]
             wrong = [_text(link) for link in held if after[link].is_open]
             measured: dict[str, Any] = {"links": len(links)} | ({"during": _summary(during)} if during else {})
             measured |= {"dropped": sum(dropped.values()), "after": _summary(after), "silent": silent}
@@ -135,20 +160,37 @@ class NodeNetworks:
             return _add_absent(Evidence(not silent and not wrong, measured), cut, links)
 
     async def _verify_cut(self, nodes: Mapping[str, Machine], links: Sequence[Link], cut_s: float) -> Evidence:
-        """Show that links are cut, and that their reverse links are open unless they are cut, too."""
-        cut = self._cut_links()
-        reverse = [(b, a) for a, b in links if (b, a) not in cut]
+        """Show that links are cut, and that their reverse links and some others are open."""
+        reverse, spared = self._links_beside(nodes, links)
+        cut_s += max((self.link_faults.of(link).delay_ns for link in links), default=0) / SECOND
         dropped = await self._dropped(nodes, links)
-        results = await self._probe(nodes, [*links, *reverse], cut_s)
+        results = await self._probe(nodes, [*links, *reverse, *spared], cut_s)
         caught = {link: count - dropped[link] for link, count in (await self._dropped(nodes, links)).items()}
         carrying = [_text(link) for link in links if results[link].is_open]
         measured: dict[str, Any] = {"during": _summary({link: results[link] for link in links})}
         measured |= {"dropped": sum(caught.values()), "carrying": carrying}
-        if reverse:
-            arrived = _summary({link: results[link] for link in reverse})["datagrams"]
-            measured["reverse"] = {"links": len(reverse), "datagrams": arrived}
+        for name, others in (("reverse", reverse), ("spared", spared)):
+            if others:
+                measured[name] = {"links": len(others), "datagrams": sum(results[link].arrived > 0 for link in others)}
         is_cut = bool(links) and not carrying and all(count > 0 for count in caught.values())
-        return Evidence(is_cut and not any(results[link].is_silent for link in reverse), measured)
+        return Evidence(is_cut and not any(results[link].is_silent for link in (*reverse, *spared)), measured)
+
+    def _links_beside(self, nodes: Mapping[str, Machine], links: Sequence[Link]) -> tuple[list[Link], list[Link]]:
+        """Return the links that a fault on ``links`` must spare: their reverse ones, and some to their destinations."""
+        reverse = [(b, a) for a, b in links if (b, a) not in links and self._must_carry((b, a))]
+        others = product(
+            [name for name in nodes if name not in self._degraded], dict.fromkeys(target for _, target in links)
+        )
+        named = {*links, *reverse}
+        spared = [(a, b) for a, b in others if a != b and (a, b) not in named and self._must_carry((a, b))]
+        return reverse, spared[:PEERS]
+
+    def _must_carry(self, link: Link) -> bool:
+        """Whether a probe gets over this link in time, in spite of all faults in force."""
+        how = self.link_faults.of(link)
+        return (
+            link not in self._cut_links() and how.loss_ppm <= _MOST_LOSS_PPM and how.delay_ns <= SECOND and not how.kbit
+        )
 
     def is_cut(self, link: Link) -> bool:
         """Whether a cut in force drops the messages of this link in either direction."""
@@ -169,7 +211,7 @@ class NodeNetworks:
         state_of = dict(zip(targets, states, strict=True))
         return {(a, b): state_of[b].dropped_from(nodes[a].address) for a, b in links}
 
-    async def degrade(self, nodes: Sequence[str], how: Degradation, late: Collection[Link] = ()) -> Evidence:
+    async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
         """Replace the degradation of these nodes; ``Degradation()`` removes it.
 
         Loss affects both directions, and a link has the loss of its worse end. Everything else affects only what leaves
@@ -177,7 +219,7 @@ class NodeNetworks:
         the rules ``dropped``. For the datagrams that left the nodes it has ``fastest_ns``, ``slowest_ns``,
         ``overtaken`` and ``twice``. ``kbit`` is the rate that tc reports.
 
-        It does not measure the ``late`` links, which another fault delays so much that datagrams would seem lost.
+        It does not measure links that have a fault of their own, because their datagrams would seem lost.
 
         Raises:
             EnvironmentFailure: this machine does not support it.
@@ -191,8 +233,9 @@ class NodeNetworks:
                 if how != Degradation():
                     self._degraded[name] = how
             await self._apply(present, present)
-            reports = await all_of(shaping.shape(present[name], how) for name in named)
-            evidence = await measure_degradation(present, self._links_to_measure(present, named, late), named, how)
+            await self._shape(present, named)
+            reports = [found[shaping.OTHERS] for found in (await self._disciplines(present, named)).values()]
+            evidence = await measure_degradation(present, self._links_to_measure(present, named), named, how)
             kind = (shaping.discipline(how) or [""])[0]
             shaped = all(each.get("kind", "") == kind and shaping.rate_kbit(each) == how.kbit for each in reports)
             absent = [name for name in nodes if name not in present]
@@ -200,21 +243,87 @@ class NodeNetworks:
             measured |= {"absent": absent} if absent else {}
             return Evidence(evidence.verified and shaped and not absent, measured)
 
+    async def change_links(self, cut: Cut, how: Degradation, *, on: bool) -> None:
+        """Add a degradation to ``link_faults`` or remove it, and write the rules for its loss and its rate."""
+        async with self._lock:
+            nodes = self._by_name()
+            links = _existing(cut, nodes)
+            self.link_faults.switch(cut, how, on=on)
+            if how.loss_ppm:
+                await self._apply(nodes, {target for _, target in links})
+            if how.kbit:
+                await self._shape(nodes, {source for source, _ in links})
+
+    async def verify_links(self, cut: Cut, how: Degradation, queued_ns: Callable[[Link], int]) -> Evidence:
+        """Show that these links, and some beside them, have just what the faults in force give them.
+
+        ``how`` has just been added or removed. ``queued_ns`` returns how long a link's packets wait in queues. The
+        evidence is that of ``measure_links``. With a rate, it has the ``kbit`` that tc reports for each link.
+        """
+        async with self._lock:
+            nodes = self._by_name()
+            links = _existing(cut, nodes)
+            reverse, spared = self._links_beside(nodes, links)
+            planned = {link: self._planned(link, queued_ns(link)) for link in (*links, *reverse, *spared)}
+            groups = {"named": links, "reverse": reverse, "spared": spared}
+            evidence = await measure_links(nodes, groups, planned, how)
+            if not evidence.verified:
+                evidence = await measure_links(nodes, groups, planned, how)
+            if how.kbit:
+                rates = await self._verify_rates(nodes, links)
+                evidence = Evidence(evidence.verified and rates.verified, evidence.measured | rates.measured)
+            return _add_absent(evidence, cut, links)
+
+    def _planned(self, link: Link, queued_ns: int) -> Degradation:
+        """Return what all faults in force do to a link."""
+        if link in self._cut_links():
+            return SILENCE
+        source, target = (self._degraded.get(name, Degradation()) for name in link)
+        worst = Degradation.worst([source, Degradation(target.loss_ppm), self.link_faults.of(link)])
+        return msgspec.structs.replace(worst, delay_ns=queued_ns + source.delay_ns)
+
+    async def _verify_rates(self, nodes: Mapping[str, Machine], links: Sequence[Link]) -> Evidence:
+        """Show that the packets of each limited link pass a discipline with its rate, and that the others have none."""
+        found = await self._disciplines(nodes, {source for source, _ in links})
+        rates: dict[str, int] = {}
+        verified = True
+        for source, target in links:
+            address = nodes[target].address
+            report = found[source].get(address, {})
+            rates[_text((source, target))] = shaping.rate_kbit(report)
+            if wanted := self._leaving(nodes, source).get(address):
+                verified &= shaping.rate_kbit(report) == wanted.kbit and report.get("packets", 0) > 0
+            elif not self._leaving(nodes, source).keys() - {shaping.OTHERS}:
+                verified &= (await shaping.read_shaping(nodes[source])).get("kind") != "htb"
+        return Evidence(verified, {"kbit": rates})
+
+    def _leaving(self, nodes: Mapping[str, Machine], name: str) -> dict[str, Degradation]:
+        """Return what tc must do to the packets that leave a node, by their destination."""
+        own = self._degraded.get(name, Degradation())
+        rates = {node.address: self.link_faults.of((name, other)).kbit for other, node in nodes.items()}
+        limited = {address: Degradation.worst([own, Degradation(kbit=kbit)]) for address, kbit in rates.items() if kbit}
+        return {shaping.OTHERS: own, **limited}
+
+    async def _shape(self, nodes: Mapping[str, Machine], names: Iterable[str]) -> None:
+        await all_of(shaping.shape(nodes[name], self._leaving(nodes, name)) for name in names)
+
+    async def _disciplines(self, nodes: Mapping[str, Machine], names: Collection[str]) -> dict[str, dict[str, Any]]:
+        found = await all_of(shaping.read_disciplines(nodes[name], self._leaving(nodes, name)) for name in names)
+        return dict(zip(names, found, strict=True))
+
     def _check_supported(self, how: Degradation) -> None:
         amounts = (how.loss_ppm, how.delay_ns, how.duplicate_ppm, how.reorder_ppm, how.kbit)
         for aspect, amount in zip(ASPECTS, amounts, strict=True):
             if amount and not self._capabilities[aspect].available:
                 raise EnvironmentFailure(f"no {aspect} on this machine: {self._capabilities[aspect].reason}")
 
-    def _links_to_measure(
-        self, nodes: Mapping[str, Machine], degraded: Collection[str], late: Collection[Link]
-    ) -> dict[Link, int]:
-        """Return some links of the degraded nodes that are neither cut nor late, each with its loss in ppm."""
+    def _links_to_measure(self, nodes: Mapping[str, Machine], degraded: Collection[str]) -> dict[Link, int]:
+        """Return some links of the degraded nodes that have no other fault, each with its loss in ppm."""
         sound = [name for name in nodes if name not in degraded and name not in self._degraded]
         pairs = [(a, b) for a, b in product(degraded, (sound or list(nodes))[:PEERS]) if a != b]
-        unusable = self._cut_links().union(late)
         loss = self._loss()
-        links = [link for a, b in pairs for link in ((a, b), (b, a)) if link not in unusable]
+        uncut = [link for a, b in pairs for link in ((a, b), (b, a)) if link not in self._cut_links()]
+        links = [link for link in uncut if self.link_faults.of(link) == Degradation()]
         return {link: max(loss.get(end, 0) for end in link) for link in links}
 
     def _loss(self) -> dict[str, int]:
@@ -229,10 +338,11 @@ class NodeNetworks:
         async with self._lock:
             self._cuts.clear()
             self._degraded.clear()
+            self.link_faults = LinkFaults()
             nodes = self._nodes()
             await all_of(
                 [netfilter.write(node, netfilter.Rules()) for node in nodes]
-                + [shaping.shape(node, Degradation()) for node in nodes]
+                + [shaping.shape(node, {}) for node in nodes]
             )
 
     async def residue(self) -> list[str]:
@@ -259,10 +369,12 @@ class NodeNetworks:
         """Write the packet filter rules of the affected nodes."""
         cut = self._cut_links()
         addresses = {name: node.address for name, node in nodes.items()}
-        await all_of(
-            netfilter.write(nodes[name], netfilter.rules_for(name, cut, self._loss(), addresses))
-            for name in sorted(affected)
-        )
+
+        def rules(name: str) -> netfilter.Rules:
+            loss_from = {source: self.link_faults.of((source, name)).loss_ppm for source in nodes}
+            return netfilter.rules_for(name, cut, self._loss(), addresses, loss_from)
+
+        await all_of(netfilter.write(nodes[name], rules(name)) for name in sorted(affected))
 
 
 def _why_unavailable(

@@ -3,6 +3,7 @@
 A discipline affects what leaves the node. So only messages from the node are late, and a round trip is delayed once.
 A limited rate alone needs tbf, everything else needs netem. Every run verifies the result by measuring it
 (``degradation_proof.py``). ``delays.py`` can delay without netem. A machine without ``tc`` has no discipline of ours.
+To limit single links, htb sorts the packets by their destination, and each such link has a discipline of its own.
 
 Loss is the task of ``netfilter.py``, which works in both directions, counts, and is available on every machine.
 """
@@ -10,6 +11,7 @@ Loss is the task of ``netfilter.py``, which works in both directions, counts, an
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from typing import Any, Final
 
 from quorumquake.cluster.api import Degradation
@@ -17,7 +19,10 @@ from quorumquake.cluster.linux.machine import NOT_INSTALLED, Machine, run_checke
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 HANDLE: Final = "5155:"  # identifies our discipline
+OTHERS: Final = ""  # stands for all addresses without a discipline of their own
 
+_LEAVES: Final = 0x5200  # the handle of the first discipline below htb
+_UNLIMITED: Final = "rate 100gbit burst 1mb cburst 1mb quantum 60000"
 _MTU: Final = 1500
 _QUEUE_MS: Final = 400  # tbf drops packets that would wait longer
 _NETEM_LIMIT: Final = 20_000  # packets in the queue; the default of 1000 would lose some at high rates
@@ -44,32 +49,60 @@ def _percent(ppm: int) -> str:
     return f"{ppm / 10_000:.4f}%"
 
 
-async def shape(node: Machine, how: Degradation) -> dict[str, Any]:
-    """Replace our tc queueing discipline on a node to match ``how``; return tc's report of it, empty if there is none.
+async def shape(node: Machine, hows: Mapping[str, Degradation]) -> None:
+    """Replace our tc queueing disciplines on a node. ``hows`` has a degradation by destination address, or ``OTHERS``.
 
     Raises:
         EnvironmentFailure: tc refuses.
     """
-    words = discipline(how)
+    wanted = _disciplines(hows)
     current = await read_shaping(node)
-    if not words and not current:
-        return current
-    place = ["dev", await _device_of(node), "root", "handle", HANDLE]
-    if current:  # netem would keep the settings that the new words do not name
-        await run_checked(node, ["tc", "qdisc", "del", *place])
-    if words:
-        await run_checked(node, ["tc", "qdisc", "replace", *place, *words])
-    return await read_shaping(node)
+    if not wanted and not current:
+        return
+    device = f"dev {await _device_of(node)}"
+    root = f"{device} root handle {HANDLE}"
+    lines = [f"qdisc del {root}"] if current else []  # netem would keep the settings that the new words do not name
+    if wanted.keys() == {OTHERS}:
+        lines.append(f"qdisc replace {root} {wanted[OTHERS]}")
+    elif wanted:
+        lines.append(f"qdisc replace {root} htb default {int(OTHERS in wanted)}")
+        for number, (address, words) in enumerate(wanted.items(), start=1):
+            group = f"{HANDLE}{number:x}"
+            lines.append(f"class add {device} parent {HANDLE} classid {group} htb {_UNLIMITED}")
+            lines.append(f"qdisc add {device} parent {group} handle {_LEAVES + number:x}: {words}")
+            if address:
+                lines.append(
+                    f"filter add {device} parent {HANDLE} protocol ip u32 match ip dst {address} flowid {group}"
+                )
+    await run_checked(node, ["tc", "-batch", "-"], "".join(f"{line}\n" for line in lines))
+
+
+def _disciplines(hows: Mapping[str, Degradation]) -> dict[str, str]:
+    """Return the arguments for each address that needs a discipline; ``OTHERS`` comes first."""
+    return {address: " ".join(words) for address in sorted(hows) if (words := discipline(hows[address]))}
+
+
+async def read_disciplines(node: Machine, hows: Mapping[str, Degradation]) -> dict[str, dict[str, Any]]:
+    """Return tc's report of each discipline that ``shape`` has made of ``hows``, by address; empty if it is gone."""
+    reports = await _reports(node)
+    if reports.get(HANDLE, {}).get("kind") != "htb":
+        return {address: {} for address in hows} | {OTHERS: reports.get(HANDLE, {})}
+    handles = {address: f"{_LEAVES + number:x}:" for number, address in enumerate(_disciplines(hows), start=1)}
+    return {address: reports.get(handles.get(address, ""), {}) for address in (OTHERS, *hows)}
 
 
 async def read_shaping(node: Machine) -> dict[str, Any]:
-    """Return tc's report of the queueing discipline that we installed; empty if there is none, or no tc."""
+    """Return tc's report of the queueing discipline that we installed at the root; empty if there is none, or no tc."""
+    return (await _reports(node)).get(HANDLE, {})
+
+
+async def _reports(node: Machine) -> dict[str, dict[str, Any]]:
     result = await node.run(["tc", "-statistics", "-json", "qdisc", "show"])
     if result.status == NOT_INSTALLED:
         return {}
     if result.status:
         raise EnvironmentFailure(f"tc fails in the network of {node.name}: {result.complaint}")
-    return next((entry for entry in json.loads(result.out or "[]") if entry.get("handle") == HANDLE), {})
+    return {entry.get("handle"): entry for entry in json.loads(result.out or "[]")}
 
 
 def rate_kbit(report: dict[str, Any]) -> int:

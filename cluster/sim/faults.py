@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from itertools import product
 from typing import Any, Final
 
-from quorumquake.cluster.api import Cut, Degradation, Evidence
+from quorumquake.cluster.api import CLIENTS, SILENCE, Cut, Degradation, Evidence, Link, LinkFaults
 from quorumquake.cluster.sim.leaders import CONTROL, SimLeaders
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import FSYNC_NS, SimNode
@@ -16,8 +16,7 @@ from quorumquake.harness.core.time import MILLISECOND
 _MAX_LATENCY_NS: Final = 3 * MILLISECOND  # more than any message takes on a link without faults and of latency 1
 _TRIES: Final = 20  # of messages that may be lost
 _PROBES_PER_NODE: Final = 100
-
-Link = tuple[str, str]
+_NEARLY_ALL_PPM: Final = 900_000
 
 
 class Probes:
@@ -82,11 +81,12 @@ class SimFaults(SimLeaders):
         self._clients: dict[str, None] = {}
         self._cuts: dict[Cut, None] = {}  # in force
         self._degraded: dict[str, tuple[int, int]] = {}  # node -> loss (ppm), delay (ns)
+        self._link_faults = LinkFaults()
 
     def add_client(self, name: str) -> None:
-        """Register a new client, and give its links the packet loss and delay of the nodes that are degraded now."""
+        """Register a new client, and give its links the packet loss and delay of the faults in force."""
         self._clients[name] = None
-        if self._degraded:
+        if self._degraded or self._link_faults:
             self._apply_degradation([name], list(self._nodes))
 
     def remove_clients(self, names: Collection[str]) -> None:
@@ -111,6 +111,7 @@ class SimFaults(SimLeaders):
             for link in cut.links:
                 self._network.mend(*link)
         held = [link for link in cut.links if any(link in other.links for other in self._cuts)]
+        held += [link for link in cut.links if link not in held and self._own_degradation(link).loss_ppm]
         expected = [link for link in cut.links if link not in held]
         working = await self._probes.working(expected, expected=True)
         measured = _links_measured(cut.links, working)
@@ -216,20 +217,55 @@ class SimFaults(SimLeaders):
         others = unaffected or self._machines()
         # Links keep the order of messages, so wait for those that were sent with the previous delay.
         await self._loop.sleep_until(self._loop.now() + before)
-        links = [(a, b) for a, b in product(nodes, others) if a != b and not self._network.is_cut(a, b)]
+        links = [(a, b) for a, b in product(nodes, others) if a != b and self._has_no_fault((a, b))]
         each = -(-_PROBES_PER_NODE * len(nodes) // len(links)) if links else 0
         times = await self._probes.times(links, each)
-        uncut = {link: took for link, took in times.items() if not self._network.is_cut(*link)}  # also meanwhile
+        uncut = {link: took for link, took in times.items() if self._has_no_fault(link)}  # also meanwhile
         return _degradation_evidence(uncut, each, how)
+
+    def _has_no_fault(self, link: Link) -> bool:
+        return not self._network.is_cut(*link) and self._own_degradation(link) == Degradation()
+
+    def _own_degradation(self, link: Link) -> Degradation:
+        source, target = (CLIENTS if name in self._clients else name for name in link)
+        return self._link_faults.of((source, target))
 
     def _apply_degradation(self, machines: Sequence[str], others: Sequence[str]) -> None:
         """Set the loss and the delay of the links between ``machines`` and ``others``, in both directions."""
-        none = (0, 0)
         for pair in product(machines, others):
             if pair[0] != pair[1]:
-                (loss, delay), (loss_too, delay_too) = (self._degraded.get(name, none) for name in pair)
-                for src, dst in (pair, pair[::-1]):
-                    self._network.degrade(src, dst, max(loss, loss_too), max(delay, delay_too))
+                for link in (pair, pair[::-1]):
+                    self._set_degradation(link)
+
+    def _set_degradation(self, link: Link) -> None:
+        """Give a link the worst loss of its ends and its own faults. Its own delay adds to that of its ends."""
+        (loss, delay), (loss_too, delay_too) = (self._degraded.get(name, (0, 0)) for name in link)
+        own = self._own_degradation(link)
+        self._network.degrade(*link, max(loss, loss_too, own.loss_ppm), max(delay, delay_too) + own.delay_ns)
+
+    async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:  # noqa: ARG002
+        """Add loss and delay to these links, or take them away; verified by counting and timing messages.
+
+        ``CLIENTS`` stands for all clients, also later ones. A machine with this name is one more, for the measurement.
+        """
+        self._link_faults.switch(cut, how, on=on)
+        for link in cut.links:
+            for machines in product(*([name, *self._clients] if name == CLIENTS else [name] for name in link)):
+                self._set_degradation((machines[0], machines[1]))
+        each = -(-_PROBES_PER_NODE // len(cut.links))
+        if not on:  # links keep the order of messages
+            await self._loop.sleep_until(self._loop.now() + how.delay_ns)
+        times = await self._probes.times(cut.links, each)
+        # Links that other faults change meanwhile, or have made worse, prove nothing about this one.
+        planned = (how.loss_ppm, how.delay_ns) if on else (0, 0)
+        uncut = {link: took for link, took in times.items() if not self._network.is_cut(*link)}
+        alone = {link: took for link, took in uncut.items() if self._network.degradation(*link) == planned}
+        if not alone:
+            early = any(time < planned[1] for took in uncut.values() for time in took)
+            return Evidence(not early, {"held_by_others": len(cut.links)})
+        return _degradation_evidence(alone, each, how if on else Degradation())
+
+    degrade_clients = degrade_links
 
     def _machines(self) -> list[str]:
         return [*self._nodes, *self._clients]
@@ -254,5 +290,6 @@ def _degradation_evidence(times: dict[Link, list[int]], each: int, how: Degradat
     lost = sent - len(took)
     fastest = min(took, default=0)
     loss_fits = (lost > 0) == (how.loss_ppm > 0) or 0 < sent * how.loss_ppm < 10_000_000
-    verified = bool(took) and fastest >= how.delay_ns and loss_fits
+    may_lose_all = sent > 0 and how.loss_ppm > _NEARLY_ALL_PPM
+    verified = (fastest >= how.delay_ns if took else may_lose_all) and loss_fits and not (took and how == SILENCE)
     return Evidence(verified, {"sent": sent, "lost": lost, "fastest_ns": fastest})

@@ -5,23 +5,29 @@ Only the clients use the proxy. So the harness still reaches a node that they ha
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import (
+    CLIENTS,
     CUT_CONNECTIONS,
     CUT_OFF_CLIENTS,
     DISTURB_REQUESTS,
     HURRY_COMMITS,
+    SILENCE,
     Capability,
+    Cut,
+    Degradation,
     Evidence,
+    LinkFaults,
 )
-from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.connections.proxy import Proxy, RouteLink
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.system.aio import until_true
 
 TRAFFIC_S: Final = 2.0  # for a client to send something to the nodes
 RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
@@ -55,7 +61,7 @@ def driver_capabilities(client: Library) -> dict[str, Capability]:
 
 
 class ClientLinks:
-    """Cuts the harness's clients off from nodes, by a proxy. Implements ``cluster.api.faults.ClientNetwork``.
+    """Cuts, delays and throttles the links of the harness's clients, by a proxy; see ``cluster.api.faults.Links``.
 
     Attributes:
         proxy: None if the clients connect directly.
@@ -65,7 +71,7 @@ class ClientLinks:
     def __init__(self) -> None:
         self.proxy: Proxy | None = None
         self.routes: list[str] = []
-        self._cut_off: set[tuple[str, ...]] = set()
+        self._faults = LinkFaults()
 
     def capabilities(self, client: Library) -> dict[str, Capability]:
         """Return which faults of the clients are possible with this library."""
@@ -78,6 +84,10 @@ class ClientLinks:
             **dict.fromkeys(others, Capability(available=True)),
             **driver_capabilities(client),
         }
+
+    def use_proxy(self) -> None:
+        """Let the clients connect through a proxy. Call this before ``open``."""
+        self.proxy = self.proxy or Proxy()
 
     async def open(self, hosts: Iterable[Host]) -> None:
         """Open a proxy route to each node and add it to ``routes``; do nothing without a proxy.
@@ -94,30 +104,54 @@ class ClientLinks:
         if self.proxy is not None:
             await self.proxy.close()
 
-    async def cut_off_clients(self, nodes: Sequence[str], *, on: bool) -> Evidence:
-        """Hold all data between the clients and these nodes, or let it flow again.
+    async def degrade_clients(self, cut: Cut, how: Degradation, *, on: bool) -> Evidence:
+        """Add a degradation to links of the clients, or remove it. ``SILENCE`` holds their data until its end.
 
-        The evidence has the clients' ``connections`` to the nodes, and the ``held_bytes``: at the start those so far,
-        at the end all.
+        The evidence has the clients' ``connections`` to the nodes. For a cut it has the ``held_bytes``: at the start
+        those so far, at the end all. Otherwise it has the ``passed_bytes``, and ``fastest_ns`` of these.
 
         Raises:
-            EnvironmentFailure: no client has a connection to them, so the fault would have no effect.
+            EnvironmentFailure: no client has a connection to the nodes, so the fault would have no effect.
         """
         if self.proxy is None:  # the proxy of a harness that has died is gone
             return Evidence(verified=not on, measured={"connections": 0})
-        (self._cut_off.add if on else self._cut_off.discard)(tuple(nodes))
-        lost = {node for each in self._cut_off for node in each}
-        routes = [self.proxy.routes[node] for node in nodes]
-        held = sum(route.link.waiting for route in routes)
-        for node, route in zip(nodes, routes, strict=True):
-            (route.link.hold if node in lost else route.link.release)()
-        watched = [route.link for node, route in zip(nodes, routes, strict=True) if on or node not in lost]
-        for _ in range(round((TRAFFIC_S if on else RELEASE_S) / POLL_S)):
-            if any(link.waiting for link in watched) == on:
-                break
-            await asyncio.sleep(POLL_S)
-        waiting = sum(link.waiting for link in watched)
-        connections = sum(route.connections for route in routes)
+        self._faults.switch(cut, how, on=on)
+        nodes = {link: link[1] if link[0] == CLIENTS else link[0] for link in cut.links}
+        routes = {node: self.proxy.routes[node] for node in nodes.values() if node in self.proxy.routes}
+        links = {
+            name: routes[node].requests if name[0] == CLIENTS else routes[node].replies
+            for name, node in nodes.items()
+            if node in routes
+        }
+        held = sum(link.waiting for link in links.values())
+        for name, link in links.items():
+            worst = self._faults.of(name)
+            link.change(is_cut=bool(worst.loss_ppm), latency_s=worst.delay_ns / SECOND, kbit=worst.kbit)
+        uncut = [link for name, link in links.items() if not self._faults.of(name).loss_ppm]
+        if how == SILENCE:
+            evidence = await _verify_hold(list(links.values())) if on else await _verify_release(uncut, held)
+        else:
+            evidence = await _verify_latency(uncut, how.delay_ns / SECOND if on else 0.0)
+        connections = sum(route.connections for route in routes.values())
         if on and not connections:
-            raise EnvironmentFailure(f"no client is connected to {', '.join(nodes)}")
-        return Evidence(on or not waiting, {"connections": connections, "held_bytes": waiting if on else held})
+            raise EnvironmentFailure(f"no client is connected to {', '.join(dict.fromkeys(nodes.values()))}")
+        return Evidence(evidence.verified, {"connections": connections, **evidence.measured})
+
+
+async def _verify_hold(links: Sequence[RouteLink]) -> Evidence:
+    await until_true(lambda: any(link.waiting for link in links), TRAFFIC_S, POLL_S)
+    return Evidence(not any(link.passed for link in links), {"held_bytes": sum(link.waiting for link in links)})
+
+
+async def _verify_release(links: Sequence[RouteLink], held: int) -> Evidence:
+    is_free = await until_true(lambda: not any(link.waiting for link in links), RELEASE_S, POLL_S)
+    return Evidence(is_free, {"held_bytes": held})
+
+
+async def _verify_latency(links: Sequence[RouteLink], least_s: float) -> Evidence:
+    """Wait for some data of the clients; verified unless it was under way for less than ``least_s``."""
+    if not await until_true(lambda: any(link.passed for link in links), TRAFFIC_S + least_s, POLL_S):
+        return Evidence(verified=True, measured={"passed_bytes": 0})
+    fastest_s = min(link.fastest_s for link in links)
+    passed = sum(link.passed for link in links)
+    return Evidence(fastest_s >= least_s, {"passed_bytes": passed, "fastest_ns": round(fastest_s * SECOND)})

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.api import QUEUED_DELAY, Node, OnStep
+from quorumquake.cluster.api import CLIENTS, QUEUED_DELAY, Node, OnStep
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.linux.delays import CLIENTS, Delays
+from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.pd.api import PdError, until_pd
 from quorumquake.cluster.tikv.pd.placement import Placed, find_replicas, is_spread, keep_apart, remove_rules

@@ -111,6 +111,8 @@ def prepare_cluster(schedule: Schedule, cluster: Cluster) -> None:
     """Let each kind of fault in the schedule ask the cluster for what it needs."""
     for kind in dict.fromkeys(fault.kind for fault in schedule.faults):
         FAULTS[kind].prepare_cluster(cluster)
+    for fault in schedule.faults:
+        FAULTS[fault.kind].prepare_plan(fault.plan, cluster)
 
 
 def prepare_for_drill(drill: DrillPlan, cluster: Cluster, keys: Keyspace) -> None:

@@ -239,7 +239,7 @@ class _Shrinker:
     def _drop_targets(self) -> None:
         """Let each fault that hits several nodes hit as few of them as possible."""
         for at, fault in enumerate(self.best.faults or ()):
-            if len(fault.plan.get("nodes", ())) > 1 and "shape" not in fault.plan:
+            if len(fault.plan.get("nodes", ())) > 1 and not {"shape", "direction"} & fault.plan.keys():
                 numbers = range(len(fault.plan["nodes"]))
                 leave_out(numbers, lambda kept, at=at, fault=fault: bool(kept) and self._with_targets(at, fault, kept))
 

@@ -3,7 +3,7 @@
 from quorumquake.nemesis.effects.base import Effect, Harm, NodeEffect, Resource, Stage
 from quorumquake.nemesis.effects.clocks import Drifting, Skewed, Stepped
 from quorumquake.nemesis.effects.disks import Filled, Slowed, Stalled
-from quorumquake.nemesis.effects.links import Degraded, Late, Severed, Unreachable
+from quorumquake.nemesis.effects.links import Degraded, Impaired, Severed
 from quorumquake.nemesis.effects.processes import Dead, Paused
 
 __all__ = [
@@ -13,7 +13,7 @@ __all__ = [
     "Effect",
     "Filled",
     "Harm",
-    "Late",
+    "Impaired",
     "NodeEffect",
     "Paused",
     "Resource",
@@ -23,5 +23,4 @@ __all__ = [
     "Stage",
     "Stalled",
     "Stepped",
-    "Unreachable",
 ]

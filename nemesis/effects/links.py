@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import cast
 
-from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
-from quorumquake.cluster.api.faults import Aims
+import msgspec
+
+from quorumquake.cluster.api import CLIENTS, SILENCE, Cut, Degradation, Evidence, Faults, Links
+from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.effects.base import Effect, Harm, Resource, Stage, merge_evidence
 
 
@@ -31,36 +34,6 @@ class Severed(Effect, frozen=True):
     def harm(self) -> Harm:
         """The links carry nothing."""
         return Harm(cuts=self.cut.links)
-
-
-class Unreachable(Effect, frozen=True):
-    """The clients cannot reach some nodes."""
-
-    stage = Stage.CUTS
-    nodes: tuple[str, ...]
-
-    @property
-    def resource(self) -> Resource:
-        """The clients' links to all these nodes, as one resource. The cluster itself handles groups that overlap."""
-        return ("clients", *self.nodes)
-
-    async def apply(self, faults: Faults) -> Evidence:
-        """Cut the clients off."""
-        return await cast("ClientNetwork", faults).cut_off_clients(list(self.nodes), on=True)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Let the clients reach the nodes."""
-        return await cast("ClientNetwork", faults).cut_off_clients(list(self.nodes), on=False)
-
-    @property
-    def harm(self) -> Harm:
-        """The nodes serve each other, but no client."""
-        return Harm(weak=self.nodes)
-
-    @property
-    def label(self) -> str:
-        """The effect and its nodes."""
-        return f"unreachable {','.join(self.nodes)}"
 
 
 class Degraded(Effect, frozen=True):
@@ -97,28 +70,55 @@ def _degradations(effects: Sequence[Effect]) -> dict[str, Degradation]:
     return {node: effect.how for effect in effects if isinstance(effect, Degraded) for node in effect.nodes}
 
 
-class Late(Effect, frozen=True):
-    """Messages from the nodes ``sources`` to ``node`` are delayed by ``ms`` milliseconds."""
+class Impaired(Effect, frozen=True):
+    """Single links are degraded: either links between servers, or links of the clients, which ``SILENCE`` cuts.
+
+    Attributes:
+        cut: the links.
+        how: what they suffer.
+        measures: whether there is time to measure the links.
+    """
 
     stage = Stage.LINKS
-    sources: tuple[str, ...]
-    node: str
-    ms: int
+    cut: Cut
+    how: Degradation
+    measures: bool = True
 
     @property
     def resource(self) -> Resource:
-        """The links from the sources to the node, as one resource. No two faults delay single links at a time."""
-        return ("links", self.node, *self.sources)
+        """This degradation of these links: the cluster itself handles different ones that overlap."""
+        how = (f"{name}={value}" for name, value in msgspec.to_builtins(self.how).items())
+        return ("links", *(f"{source}>{target}" for source, target in self.cut.links), *how)
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Delay the links."""
-        return await cast("Aims", faults).delay_links(list(self.sources), self.node, self.ms)
+    async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+        """Degrade the links for the first such effect, and restore them after the last."""
+        if before and after:
+            return Evidence(verified=True, measured={"links": "stay so, another fault holds them"})
+        links = cast("Links", faults)
+        if CLIENTS in self._ends:
+            return await links.degrade_clients(self.cut, self.how, on=bool(after))
+        return await links.degrade_links(self.cut, self.how, on=bool(after), measures=self.measures)
 
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the delay."""
-        return await cast("Aims", faults).delay_links(list(self.sources), self.node, 0)
+    @property
+    def _ends(self) -> list[str]:
+        return sorted({end for link in self.cut.links for end in link})
+
+    @property
+    def harm(self) -> Harm:
+        """The servers at the ends of the links may answer late. On their own links, only the clients suffer."""
+        return Harm(weak=[CLIENTS] if CLIENTS in self._ends else self._ends)
 
     @property
     def label(self) -> str:
-        """The effect and the node that receives late."""
-        return f"late {self.node}"
+        """The effect and its links."""
+        return link_words(self.cut.links)
+
+
+def late_links(sources: Sequence[str], node: str, ms: int) -> Impaired:
+    """Return the effect that delays what ``sources`` send to ``node``, and takes no time for a measurement."""
+    return Impaired(Cut.one_way(sources, [node]), Degradation(delay_ns=ms * MILLISECOND), measures=False)
+
+
+def lost_by_clients(nodes: Sequence[str]) -> Impaired:
+    """Return the effect that cuts the clients off from these nodes."""
+    return Impaired(Cut.between([CLIENTS], nodes), SILENCE)

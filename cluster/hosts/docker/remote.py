@@ -19,7 +19,7 @@ from typing import Any, Final
 import docker.errors
 import msgspec
 
-from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability
+from quorumquake.cluster.api import ASPECTS, LINK_RATE, QUEUED_DELAY, Capability
 from quorumquake.cluster.connections import tunnels
 from quorumquake.cluster.hosts.docker.agent_container import AgentContainer
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, Engine, remove_container
@@ -40,7 +40,7 @@ _CLOCK_READINGS: Final = 10
 # The engine keeps this file of each container in its own folder.
 _MEASURE: Final = "import shutil; disk = shutil.disk_usage('/etc/hostname'); print(disk.free, disk.total)"
 _NO_FREEZER: Final = Capability(False, "rootless Docker freezes containers only with cgroup v2 and systemd")
-_NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, *ASPECTS}
+_NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, LINK_RATE, *ASPECTS}
 
 _REQUEST: Final = re.compile(rb"(?:(CONNECT) |[A-Z]+ http://)([\d.]+):(\d{1,5})[ /]")
 _OPEN_FILES: Final = 10_000  # each client has some 20 connections, and macOS begins with a limit of 256

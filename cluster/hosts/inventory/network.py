@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.cluster.api import Cut, Degradation, Evidence
+from quorumquake.cluster.api import Cut, Degradation, Evidence, Link
 from quorumquake.cluster.hosts.inventory.lease import Lease, LeasedJob
 from quorumquake.cluster.hosts.inventory.node import InventoryHost
-from quorumquake.cluster.linux.links import Link, probe_links
+from quorumquake.cluster.linux.links import probe_links
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.system.aio import all_of, until
@@ -49,16 +49,20 @@ class PortNetworks:
     async def partition(self, cut: Cut) -> Evidence:
         """Cut links. Verified if each has no connection, and its rules have counted packets."""
         links = self._between_addresses(cut)
+        await self._begin(self._rules_on(links, "-j DROP"))
+        evidence = await self._verify_cut(links, CUT_S)
+        return evidence if evidence.verified else await self._verify_cut(links, 4 * CUT_S)
+
+    def _rules_on(self, links: Sequence[Link], drop: str) -> dict[str, list[str]]:
+        """Return for each destination the rules that apply ``drop`` to these links."""
         rules: dict[str, list[str]] = {}
         for source, target in links:
             address = self._hosts[source].address
             rules.setdefault(target, []).extend(
-                [f"-s {address} -p tcp --dport {port} -j DROP" for port in self._ports_at(target)]
-                + [f"-s {address} -p tcp --sport {port} -j DROP" for port in self._ports_at(source)]
+                [f"-s {address} -p tcp --dport {port} {drop}" for port in self._ports_at(target)]
+                + [f"-s {address} -p tcp --sport {port} {drop}" for port in self._ports_at(source)]
             )
-        await self._begin(rules)
-        evidence = await self._verify_cut(links, CUT_S)
-        return evidence if evidence.verified else await self._verify_cut(links, 4 * CUT_S)
+        return rules
 
     async def _verify_cut(self, links: Sequence[Link], cut_s: float) -> Evidence:
         tried = await probe_links(self._hosts, links, links, cut_s)
@@ -85,19 +89,29 @@ class PortNetworks:
         """
         if how == Degradation():
             return Evidence(verified=True, measured=await self._end())
-        drop = f"-m statistic --mode random --probability {how.loss_ppm / 1e6:.6f} -j DROP"
+        drop = _random_drop(how)
         rules: dict[str, list[str]] = {}
         for node in dict.fromkeys(map(self._first_at, nodes)):
             peers = [host for host in self._hosts.values() if host.address != self._hosts[node].address]
             rules[node] = [f"-p tcp --dport {port} {drop}" for port in self._ports_at(node)]
             rules[node] += [f"-s {h.address} -p tcp --sport {port} {drop}" for h in peers for port in h.entry.ports]
+        return await self._lose(rules, all)
+
+    async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:  # noqa: ARG002
+        """Drop ``how.loss_ppm`` of a million packets on these links; verified when the rules have dropped one."""
+        if not on:
+            return Evidence(verified=True, measured=await self._end())
+        return await self._lose(self._rules_on(self._between_addresses(cut), _random_drop(how)), any)
+
+    async def _lose(self, rules: Mapping[str, Sequence[str]], is_proof: Callable[[list[int]], bool]) -> Evidence:
+        """Install the rules, and wait until the numbers of packets that each node has dropped prove the loss."""
         await self._begin(rules)
 
         async def count_lost() -> list[int]:
             return [sum(counted.values()) for counted in (await self._counters(set(rules))).values()]
 
-        lost = await until(count_lost, all, LOSS_S, 0.3)
-        return Evidence(all(lost), {"lost": sum(lost)})
+        lost = await until(count_lost, is_proof, LOSS_S, 0.3)
+        return Evidence(is_proof(lost), {"lost": sum(lost)})
 
     def _first_at(self, node: str) -> str:
         """Return the first node with the same address as ``node``. It represents all nodes at that address."""
@@ -153,6 +167,10 @@ class PortNetworks:
             return counted
 
         return dict(zip(nodes, await all_of(map(read, nodes)), strict=True))
+
+
+def _random_drop(how: Degradation) -> str:
+    return f"-m statistic --mode random --probability {how.loss_ppm / 1e6:.6f} -j DROP"
 
 
 async def has_rules(host: InventoryHost) -> bool:

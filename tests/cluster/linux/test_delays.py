@@ -8,21 +8,27 @@ import time
 
 import pytest
 
-from quorumquake.cluster.api import QUEUED_DELAY, Cut, Degradation
+from quorumquake.cluster.api import CLIENTS, QUEUED_DELAY, Cut, Degradation
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.linux import delay_queue
-from quorumquake.cluster.linux.delays import CLIENTS, Delays
+from quorumquake.cluster.linux import delay_queue, netfilter
+from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.netns import NetworkNamespace, try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from tests.cluster.linux.namespaces import delay_processes, inside
+from tests.cluster.linux.test_netfault_degrade import assert_lost, kbit_of
 from tests.support.needs import missing
 
 pytestmark = pytest.mark.long
 
 ZONES = Zones.of("edge,east,west", "61ms,east-west=20ms")
 ZONE_OF = {"n1": "edge", "n2": "east", "n3": "west", "n4": "edge", "n5": "east"}
+TO_N1 = Cut.one_way(["n2", "n3"], ["n1"])
+
+
+def late(ms):
+    return Degradation(delay_ns=ms * MILLISECOND)
 
 
 @pytest.fixture
@@ -149,11 +155,11 @@ def test_single_links_are_late_in_one_direction_only(lab, play):
     n1, n2, n3, n4, n5 = lab.nodes
 
     async def body(delays):
-        await delays.delay_links(["n2", "n3"], "n1", 80)
+        assert (await delays.degrade_links(TO_N1, late(80), on=True)).verified
         assert round_trip_ms(lab, n2.pid, n1) >= 80
         assert await delay_queue.read_table(n1) == {n2.address: 80, n3.address: 80, n4.address: 0, n5.address: 0, "": 0}
         assert await delay_queue.read_table(n2) is None
-        await delays.delay_links(["n2", "n3"], "n1", 0)
+        assert (await delays.degrade_links(TO_N1, late(80), on=False)).verified
         assert await delays.residue() == []
 
     play(body)
@@ -161,8 +167,58 @@ def test_single_links_are_late_in_one_direction_only(lab, play):
 
 def test_a_late_link_does_not_spoil_the_proofs_of_a_loss(play):
     async def body(delays):
-        await delays.delay_links(["n2", "n3"], "n1", 1_500)
+        await delays.degrade_links(TO_N1, late(1_500), on=True, measures=False)
         assert (await delays.degrade(["n1"], Degradation(loss_ppm=50_000))).verified
         assert (await delays.degrade(["n1"], Degradation())).verified
+
+    play(body)
+
+
+def test_faults_of_single_links_overlap_and_each_undoes_only_its_own_part(lab, networks, play):
+    n1, n2, n3 = lab.nodes[:3]
+    wide, narrow = Cut.one_way(["n1"], ["n2", "n3"]), Cut.one_way(["n1"], ["n2"])
+    lossy, lossier, thin = Degradation(loss_ppm=200_000), Degradation(loss_ppm=600_000), Degradation(kbit=4_000)
+
+    async def body(delays):
+        async def switch(cut, how, *, on):
+            evidence = await delays.degrade_links(cut, how, on=on)
+            assert evidence.verified, evidence
+
+        await switch(wide, lossy, on=True)
+        await switch(narrow, lossier, on=True)
+        for *link, share in (
+            ("n1", "n2", 0.6),
+            ("n1", "n3", 0.2),
+            ("n2", "n1", 0),
+            ("n4", "n2", 0),
+            ("gateway", "n2", 0),
+        ):
+            assert_lost(lab, *link, share)
+        await switch(narrow, lossier, on=False)
+        assert_lost(lab, "n1", "n2", 0.2)
+        await switch(narrow, thin, on=True)
+        await switch(wide, lossy, on=False)
+        assert kbit_of(lab, "n1", "n2", 200_000) < 5_000
+        assert min(kbit_of(lab, "n1", "n3", 8_000_000), kbit_of(lab, "n2", "n1", 8_000_000)) > 10_000
+        assert (await delays.degrade(["n1"], Degradation(kbit=9_000))).verified
+        await switch(narrow, thin, on=False)
+        assert await networks.residue() == ["n1 sends through tbf, 9000 kbit/s at most"]
+        await delays.degrade(["n1"], Degradation())
+        await switch(wide, late(40), on=True)
+        await switch(narrow, late(90), on=True)
+        await switch(wide, late(40), on=False)
+        assert round_trip_ms(lab, n1.pid, n2) >= 90
+        assert await delay_queue.read_table(n3) is None
+
+    play(body)
+
+
+def test_a_fault_on_the_wrong_links_is_not_verified(play, monkeypatch):
+    right = netfilter.rules_for
+
+    async def body(delays):
+        for loss_from in ({}, dict.fromkeys(ZONE_OF, 900_000)):
+            monkeypatch.setattr(netfilter, "rules_for", lambda *others, wrong=loss_from: right(*others[:4], wrong))
+            assert not (await delays.degrade_links(TO_N1, Degradation(loss_ppm=900_000), on=True)).verified
 
     play(body)

@@ -102,7 +102,7 @@ def test_a_cut_is_verified_and_healed_despite_loss(lab, networks):
 
 def test_missing_loss_is_detected(lab, networks, monkeypatch):
     original = netfilter.rules_for
-    monkeypatch.setattr(netfilter, "rules_for", lambda node, cut, _, addresses: original(node, cut, {}, addresses))
+    monkeypatch.setattr(netfilter, "rules_for", lambda node, cut, _, *rest: original(node, cut, {}, *rest))
     evidence = asyncio.run(networks.degrade(["n1"], Degradation(loss_ppm=300_000)))
     assert not evidence.verified
     assert evidence.measured["lost"] == 0
@@ -226,7 +226,7 @@ def test_tc_detects_a_wrong_command():
 
 def test_capabilities_agree_with_the_kernel(lab, networks):
     capabilities = networks.capabilities()
-    assert set(capabilities) == {"partition", "degrade", "queued_delay", *ASPECTS}
+    assert set(capabilities) == {"partition", "degrade", "queued_delay", "link_rate", *ASPECTS}
     disciplines = {"netem": "netem delay 1ms", "tbf": "tbf rate 1mbit burst 2kb latency 1ms"}
     commands = [["tc", "qdisc", "add", "dev", "lo", "root", *words.split()] for words in disciplines.values()]
     tried = {name: try_commands([command])[0].status == 0 for name, command in zip(disciplines, commands, strict=True)}

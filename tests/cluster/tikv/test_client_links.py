@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from types import SimpleNamespace
 from typing import Any, cast
 
-import msgspec
 import pytest
 
-from quorumquake.cluster.api import CUT_CONNECTIONS, Capability, CombinedFaults
+from quorumquake.cluster.api import CLIENTS, CUT_CONNECTIONS, SILENCE, Capability, CombinedFaults, Cut, Degradation
 from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.tikv import client_links
 from quorumquake.cluster.tikv.client_links import ClientLinks
@@ -17,7 +17,6 @@ from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.run_folder import JournalEntry
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.nemesis.effects import Unreachable
 from quorumquake.nemesis.journal_healing import heal_from_journal
 
 
@@ -58,21 +57,50 @@ def with_links(work):
     asyncio.run(main())
 
 
+def lost(*nodes):
+    return Cut.between([CLIENTS], nodes)
+
+
+def test_one_direction_is_cut_late_or_narrow_and_the_other_is_not(monkeypatch):
+    monkeypatch.setattr(client_links, "TRAFFIC_S", 0)
+    replies = Cut.one_way(["kv1"], [CLIENTS])
+
+    async def work(links, ask):
+        route = links.proxy.routes["kv1"]
+        await (await ask("kv1"))
+        await links.degrade_clients(replies, SILENCE, on=True)
+        waiting = await ask("kv1")
+        while not route.replies.waiting:  # noqa: ASYNC110 (so the request has passed)
+            await asyncio.sleep(0.001)
+        assert not waiting.done()
+        await links.degrade_clients(replies, SILENCE, on=False)
+        await waiting
+        for how in (Degradation(delay_ns=30_000_000), Degradation(kbit=1)):
+            assert (await links.degrade_clients(replies, how, on=True)).verified
+            began = time.monotonic()
+            await (await ask("kv1"))
+            assert time.monotonic() - began >= route.replies.fastest_s >= 0.03
+            assert (route.requests.latency_s, route.requests.kbit) == (0, 0)
+            assert (await links.degrade_clients(replies, how, on=False)).verified
+
+    with_links(work)
+
+
 def test_data_waits_until_the_last_partition_of_its_node_ends(monkeypatch):
     monkeypatch.setattr(client_links, "TRAFFIC_S", 0)
 
     async def work(links, ask):
         await (await ask("kv1"))
         for nodes in (["kv1"], ["kv1", "pd1"]):
-            assert (await links.cut_off_clients(nodes, on=True)).verified
+            assert (await links.degrade_clients(lost(*nodes), SILENCE, on=True)).verified
         waiting = await ask("kv1")
-        while not links.proxy.routes["kv1"].link.waiting:  # noqa: ASYNC110
+        while not links.proxy.routes["kv1"].requests.waiting:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
-        assert (await links.cut_off_clients(["kv1", "pd1"], on=False)).verified
+        assert (await links.degrade_clients(lost("kv1", "pd1"), SILENCE, on=False)).verified
         for node in ("kv2", "pd1", "directly"):
             assert await (await ask(node)) == b"word"
         assert not waiting.done()
-        healed = await links.cut_off_clients(["kv1"], on=False)
+        healed = await links.degrade_clients(lost("kv1"), SILENCE, on=False)
         assert (healed.verified, healed.measured["held_bytes"], await waiting) == (True, 4, b"word")
 
     with_links(work)
@@ -83,7 +111,7 @@ def test_a_node_without_clients_is_no_target(monkeypatch):
 
     async def work(links, _):
         with pytest.raises(EnvironmentFailure, match="no client is connected to kv2"):
-            await links.cut_off_clients(["kv2"], on=True)
+            await links.degrade_clients(lost("kv2"), SILENCE, on=True)
 
     with_links(work)
 
@@ -98,11 +126,11 @@ def test_broken_connections_spare_pd():
     with_links(work)
 
 
-def test_nothing_is_left_to_undo_after_the_harness_has_died():
-    entry = JournalEntry(1, "client-partition", {"effects": msgspec.to_builtins([Unreachable(("kv1",))])})
+def test_nothing_is_left_to_undo_after_the_harness_of_an_earlier_release_has_died():
+    entry = JournalEntry(1, "client-partition", {"effects": [{"type": "Unreachable", "nodes": ["kv1"]}]})
     faults = cast("Any", CombinedFaults(ClientLinks()))
     healing = asyncio.run(heal_from_journal([entry], faults, lambda _: None))
-    assert (healing.undone, healing.failures) == (["clients kv1"], [])
+    assert (healing.undone, healing.failures) == (["links clients>kv1 kv1>clients loss_ppm=1000000"], [])
 
 
 @pytest.mark.parametrize(

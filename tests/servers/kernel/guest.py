@@ -68,10 +68,11 @@ async def try_networks(lab, every_setting):
     report("partition beside a reorder", await networks.partition(cut), await networks.heal(cut))
     await delays.degrade(["n1"], Degradation())
 
-    await delays.delay_links(["n2"], "n1", 800)
+    link = (Cut.one_way(["n2"], ["n1"]), Degradation(delay_ns=800 * MILLISECOND))
+    await delays.degrade_links(*link, on=True, measures=False)
     late = await delays.measure([("n2", "n1")])
     await degrade("loss beside a late link", SETTINGS["loss"][-1])
-    report("late link", late, await delays.delay_links(["n2"], "n1", 0), await delays.residue())
+    report("late link", late, await delays.degrade_links(*link, on=False, measures=False), await delays.residue())
     await delays.close()
 
 
