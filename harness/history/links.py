@@ -30,7 +30,7 @@ def link_words(links: Iterable[tuple[str, str]]) -> str:
         usable = [(a, b) for a, b in left if ((b, a) in left) == mutual]
         targets = [b for a, b in usable if a == first]
         sources = [a for a in dict.fromkeys(a for a, _ in usable) if all(a == b or (a, b) in usable for b in targets)]
-        if set(sources) == {first, *targets}:  # all of them with each other
+        if len(targets) > 1 and set(sources) == {first, *targets}:  # all of them with each other
             targets = sources
         else:
             sources = [source for source in sources if source not in targets]
