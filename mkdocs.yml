@@ -106,6 +106,7 @@ nav:
       - reference/stalls.md
       - reference/stalls-after-faults.md
       - reference/drill.md
+      - reference/rows.md
       - reference/disasters.md
       - reference/storms.md
       - reference/backups.md

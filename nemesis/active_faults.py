@@ -7,7 +7,7 @@ undone in the end, whatever fails or is cancelled in between.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Collection, Coroutine, Sequence
 from typing import Any
 
 import msgspec
@@ -27,6 +27,17 @@ class ActiveFault(msgspec.Struct):
     kind: str
     targets: list[str]
     effects: list[Effect] = []
+
+
+def has_majority(nodes: Sequence[str], effects: Sequence[Effect], absent: Collection[str] = ()) -> bool:
+    """Whether, under these effects, a node can exchange messages with more than half of them. None is ``absent``."""
+    down = {*absent, *(node for effect in effects for node in effect.holds_down)}
+    cut = {link for effect in effects if effect.harm for link in effect.harm.cuts}
+    running = [node for node in nodes if node not in down]
+    return any(
+        2 * sum((a, b) not in cut and (b, a) not in cut for b in running) > len(nodes)  # no link leads from a to a
+        for a in running
+    )
 
 
 class ActiveFaults:
@@ -54,13 +65,7 @@ class ActiveFaults:
 
     def has_majority(self, nodes: Sequence[str]) -> bool:
         """Whether one of these nodes can exchange messages with more than half of them, itself included."""
-        down = self.down()
-        cut = {link for _, effect in self._effects if effect.harm for link in effect.harm.cuts}
-        running = [node for node in nodes if node not in down]
-        return any(
-            2 * sum((a, b) not in cut and (b, a) not in cut for b in running) > len(nodes)  # no link leads from a to a
-            for a in running
-        )
+        return has_majority(nodes, [effect for _, effect in self._effects])
 
     async def inject(self, fault: ActiveFault, effects: Sequence[Effect]) -> Evidence:
         """Inject all ``effects`` of a fault at the same moment.

@@ -30,6 +30,7 @@ from quorumquake.nemesis.targets import (
     draw_weighted,
     existing_nodes,
     find_targets,
+    regions_led,
     why_no_target,
 )
 
@@ -266,6 +267,7 @@ def _available_ways(topology: Topology) -> list[str]:
     return ways + [way for way in OTHER_ASPECTS if way in topology.aspects and (way != "reorder" or "delay" in ways)]
 
 
+_LARGEST: Final = "largest"  # stands for the name of a zone
 HOW: Final = ("dead", "cut")
 
 
@@ -281,6 +283,17 @@ class Delay(_Degrading):
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets and the delay."""
         return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAYS_MS)}
+
+
+def _largest_zone(situation: Situation) -> tuple[str, ...]:
+    """Return the nodes of the largest zone that leads a region. Of equal zones, take the one that leads the most."""
+    led = regions_led(situation)
+
+    def rank(nodes: tuple[str, ...]) -> tuple[bool, int, int]:
+        leaders = sum(led[node] for node in nodes)
+        return leaders > 0, len(nodes), leaders
+
+    return max(situation.topology.zones.values(), key=rank)
 
 
 class ZoneLoss(LastingFault):
@@ -308,7 +321,9 @@ class ZoneLoss(LastingFault):
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values, and check its zone. By default the last zone is lost."""
         names = list(topology.zones)
-        return super().complete({**given, "zone": choice(*names).read(given.get("zone", names[-1]), "zone")}, topology)
+        return super().complete(
+            {**given, "zone": choice(*names, _LARGEST).read(given.get("zone", names[-1]), "zone")}, topology
+        )
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
         """Return the percentages of short, middle and long zone losses: mostly long, to allow for elections."""
@@ -320,7 +335,7 @@ class ZoneLoss(LastingFault):
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the servers of the plan's zone, and effects that kill them or cut them off from all others."""
-        lost = list(situation.topology.zones[plan["zone"]])
+        lost = list(situation.topology.zones.get(plan["zone"]) or _largest_zone(situation))
         if plan["how"] == "dead":
             return Injection(lost, [Dead(node) for node in lost])
         others = [node for node in situation.topology.servers if node not in lost]

@@ -327,11 +327,16 @@ def _choose(entry: str, situation: Situation, others: Collection[str]) -> str | 
     if entry == "pd-follower":
         leader = faults.pd_leader()
         return next((node for node in free if leader not in (None, node)), None)
-    if situation.keys:  # one key of each region of the workload
-        led = Counter(faults.region_leader(situation.keys[number]) for number in sorted({0, *situation.boundaries}))
-    else:
-        led = Counter(faults.leaders().values())
+    led = regions_led(situation)
     return max(free, key=led.__getitem__, default=None) if led.keys() & topology.stores else None
+
+
+def regions_led(situation: Situation) -> Counter[str | None]:
+    """Return how many regions of the workload each store leads; of all regions if it has no keys."""
+    faults, keys = situation.faults, situation.keys
+    if not keys:
+        return Counter(faults.leaders().values())
+    return Counter(faults.region_leader(keys[number]) for number in sorted({0, *situation.boundaries}))
 
 
 def find_clock_targets(plan: FaultParams, situation: Situation) -> list[str]:

@@ -36,6 +36,7 @@ from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Entry
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Row, Table
 
 _MOST_DUE: Final = 1_000_000  # the most payments that were due but never began; each takes memory
+_INSTANT_NS: Final = 5 * SECOND  # the shortest period of a row with steps, because an instant one has no payments
 _CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was
 
 
@@ -122,7 +123,7 @@ class _Drill:
         placement = next((snapshot for snapshot in reversed(record.snapshots) if snapshot.time <= first_start), None)
         table = Table(
             self._begin.payments,
-            list(rows.values()),
+            [self._named(row) for row in rows.values()],
             self._baseline,
             accounts=len(placement.of_accounts) if placement else 0,
             regions=len(set(placement.of_accounts)) if placement else 0,
@@ -130,6 +131,10 @@ class _Drill:
             lost=self._money.lost(0, NEVER),
         )
         return msgspec.structs.replace(table, remarks=self._remarks_on(table))
+
+    def _named(self, row: Row) -> Row:
+        title, digest = (texts.get(row.failure, "") for texts in (self._begin.titles, self._begin.digests))
+        return msgspec.structs.replace(row, title=printable(title, 200), digest=digest)
 
     def _row_without_start(self, name: str) -> Row:
         if skipped := self._record.skipped.get(name):
@@ -173,7 +178,7 @@ class _Drill:
     def _measured(self, name: str, writes: Downtime, period: tuple[int, int]) -> Row:
         record, times = self._record, writes.times
         ended = record.ended[name]
-        span = (times.start, max(times.repair, writes.end))
+        span = (times.start, max(times.repair, writes.end, times.start + _INSTANT_NS if times.has_steps else 0))
         service = self._load.service(*span)
         in_doubt, committed = self._money.in_doubt(*period)
         whole = ended.whole
@@ -183,6 +188,7 @@ class _Drill:
             "measured",
             nodes=list(times.nodes),
             lasted=(times.repair - times.start) / SECOND,
+            held=None if name in DISASTERS else times.held / SECOND,
             lost=self._money.lost(*period),
             in_doubt=in_doubt,
             committed=committed,

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from quorumquake.checkers.drill.attempts import NEVER
 from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
 from quorumquake.checkers.drill.outages import SHORTEST, Outage, Region, find_outages, overlapping_joined
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.entries import Forced
 from quorumquake.harness.records.drill.table import Down, Seconds
 
 _LATE: Final = 3 * SECOND  # an outage that begins so long after its fault gets a remark
+_FAILOVER: Final = 20 * SECOND  # TiKV's longest election; a majority that returns later has no time to fail over
 _COARSE_S: Final = 5.0  # a region with no proof of service for so long gets a remark
 
 
@@ -57,12 +59,7 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     lengths = [_length(outage, times) for outage in late]
     if early:
         lengths.append((early[-1].last - times.effect, min(early[-1].back, times.limit) - times.start))
-    if seen[-1].back > times.limit:
-        state = "never"
-    elif any(outage.back > times.repair for outage in _early_and_late(of_regions, times)[0]):
-        state = "until-repair"
-    else:
-        state = "failover"
+    state = "never" if seen[-1].back > times.limit else _state_of(of_regions, times)
     total = seconds(sum(max(least, 0) for least, _ in lengths), sum(most for _, most in lengths))
     # The times without a known outage.
     begins = [*([] if early else [times.start]), *(outage.last for outage in (*early[-1:], *late))]
@@ -70,6 +67,36 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     unseen = max(region.longest_unproven(*span) for span in zip(begins, ends, strict=True) for region in regions)
     affected = len(frozenset[int]().union(*(outage.regions for outage in outages)))
     return Downtime(Down(state, total, affected, unseen / SECOND), of_regions, outages, times)
+
+
+def _state_of(of_regions: Sequence[Outage], times: FailureTimes) -> Literal["failover", "until-repair", "forced"]:
+    """Say how the outages ended. A failover has failed if an outage outlasts faults that left time and a majority."""
+    for start, repair in times.periods():
+        since = start - SHORTEST if times.has_steps else -NEVER  # a witness may have begun just before the fault
+        has_outlasted = any(
+            since < outage.onset < _border(start, repair) < repair < outage.back for outage in of_regions
+        )
+        had_chance = not any(
+            span.since < repair and span.until > max(start, repair - _FAILOVER) for span in times.forced
+        )
+        is_brief = times.has_steps and repair - start < _FAILOVER
+        if has_outlasted and had_chance and not is_brief:
+            return "until-repair"
+    return "forced" if _forcing(of_regions, times) else "failover"
+
+
+def _forcing(outages: Sequence[Outage], times: FailureTimes) -> list[Forced]:
+    """Return the times without a way to serve that fell into an outage."""
+    return [
+        span
+        for span in times.forced
+        if any(outage.served < span.until and span.since < outage.back for outage in outages)
+    ]
+
+
+def _border(start: int, repair: int) -> int:
+    """Return the time from which an outage may be the effect of a repair: a payment meets it soon after its start."""
+    return repair - min(SHORTEST, (repair - start) // 2)
 
 
 def _until_all_serve(outage: Outage, regions: Sequence[Region], times: FailureTimes) -> Outage:
@@ -80,8 +107,7 @@ def _until_all_serve(outage: Outage, regions: Sequence[Region], times: FailureTi
 
 def _early_and_late(outages: Sequence[Outage], times: FailureTimes) -> tuple[list[Outage], list[Outage]]:
     """Separate the outages that count from the start of the fault, and those that count by their own length."""
-    # A payment that began just before the repair may be the first to meet an outage that the repair has caused.
-    border = -NEVER if times.has_steps else times.repair - min(SHORTEST, (times.repair - times.start) // 2)
+    border = -NEVER if times.has_steps else _border(times.start, times.repair)
     return [outage for outage in outages if outage.onset < border], [
         outage for outage in outages if outage.onset >= border
     ]
@@ -101,6 +127,10 @@ def remarks_on(downtime: Downtime) -> list[str]:
         return f"{sum(length.least for length in lengths):.1f} to {sum(length.most for length in lengths):.1f} s"
 
     found = []
+    if forced := _forcing(downtime.of_regions, times):
+        length = sum(span.until - span.since for span in forced) / SECOND
+        why = printable(forced[0].why, 200)
+        found.append(f"The faults forced an outage: for {length:.1f} s, no failover could help, because they {why}.")
     if times.has_steps and late:
         longest = together([max(late, key=lambda outage: _length(outage, times)[1])])
         which = f"there were {len(late)}, and the longest" if len(late) > 1 else "the only one"

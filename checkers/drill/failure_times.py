@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.faults import ERROR_IN_FORCE, read_faults
-from quorumquake.harness.records.drill.entries import Ended, Started
+from quorumquake.harness.history.faults import ERROR_IN_FORCE, InjectedFault, read_faults
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.drill.entries import Ended, Forced, Started
 from quorumquake.harness.records.drill.table import Seconds
-
-_WITH_STEPS: Final = ("rolling-restart", "upgrade")
 
 
 class NoFigures(Exception):
@@ -23,11 +22,12 @@ class FailureTimes(NamedTuple):
     """The times of one failure.
 
     Attributes:
-        start, effect: the fault took effect between these times.
-        repair, repaired: the fault lost its effect between these times. With ``has_steps``, both are the end.
+        start, effect: the first fault took effect between these times.
+        repair, repaired: the last fault lost its effect between these times.
         end: the end of the row.
         limit: the start of the next failure; later successes prove nothing about this one.
-        has_steps: the failure hits one server after the other, and ends by itself.
+        has_steps: the failure has several faults, or one that ends by itself.
+        forced: when its faults left the cluster no way to serve.
     """
 
     start: int
@@ -38,6 +38,23 @@ class FailureTimes(NamedTuple):
     limit: int
     has_steps: bool = False
     nodes: tuple[str, ...] = ()
+    faults: tuple[InjectedFault, ...] = ()
+    forced: tuple[Forced, ...] = ()
+
+    @property
+    def held(self) -> int:
+        """The sum of the lengths of the lasting faults, without the waits between them."""
+        return sum((fault.removal_ns or fault.end_ns) - fault.start_ns for fault in self.faults if fault.lasting)
+
+    def periods(self) -> list[tuple[int, int]]:
+        """Return the times in which a lasting fault was in force without a break, each until its last repair began."""
+        if not self.has_steps:
+            return [(self.start, self.repair)]
+        found: list[tuple[int, int]] = []
+        for fault in (fault for fault in self.faults if fault.lasting):
+            start, repair = found.pop() if found and fault.start_ns <= found[-1][1] else (fault.start_ns, 0)
+            found.append((start, max(repair, fault.removal_ns or fault.end_ns)))
+        return found
 
     def after_fault(self, earliest: int, latest: int) -> Seconds:
         """Return how long after the fault something happened, given the bounds for its time."""
@@ -53,8 +70,10 @@ def times_of(started: Started, ended: Ended, limit: int, nemesis: Sequence[Op]) 
     """Return the times of a failure, given all operations of the nemesis.
 
     Raises:
-        NoFigures: its fault was not verified or not repaired.
+        NoFigures: a fault never began, was not verified or was not repaired.
     """
+    if ended.why_unplayed:
+        raise NoFigures(printable(ended.why_unplayed, 400))
     ops = [op for op in nemesis if isinstance(op.value, dict) and op.value.get("id") in started.fault_ids]
     faults = read_faults(ops, ended.time)
     for fault in faults:
@@ -70,8 +89,10 @@ def times_of(started: Started, ended: Ended, limit: int, nemesis: Sequence[Op]) 
     if repaired > ended.time:
         raise NoFigures("the record does not fit the history")
     nodes = tuple(dict.fromkeys(node for fault in faults for node in fault.targets))
-    if started.failure in _WITH_STEPS:
-        return FailureTimes(start, start, repaired, repaired, ended.time, limit, has_steps=True, nodes=nodes)
-    effect = max(op.time for op in ops if not op.f.startswith("stop-"))
-    repair = min(fault.removal_ns or fault.end_ns for fault in faults)
-    return FailureTimes(start, effect, repair, repaired, ended.time, limit, nodes=nodes)
+    is_disaster = started.failure in DISASTERS
+    has_steps = not is_disaster and (len(faults) > 1 or not faults[0].lasting)
+    effect = start if has_steps else max(op.time for op in ops if not op.f.startswith("stop-"))
+    repair = (min if is_disaster else max)(fault.removal_ns or fault.end_ns for fault in faults)
+    return FailureTimes(
+        start, effect, repair, repaired, ended.time, limit, has_steps, nodes, tuple(faults), tuple(ended.forced)
+    )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -20,7 +21,7 @@ from quorumquake.harness.records.drill.entries import (
     Started,
     Strain,
 )
-from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.records.drill.table import ROW_NAME
 
 _RATES: Final = (1e-6, 1e6)  # payments a second
 
@@ -57,8 +58,9 @@ class DrillRecord:
     def _add(self, entry: Entry) -> None:
         match entry:
             case Begin():
-                is_known = 0 < len(entry.failures) == len(FAILURES.keys() & entry.failures)
-                _require("a wrong plan", not self.begin and is_known and _RATES[0] < entry.payments < _RATES[1])
+                names = {name for name in entry.failures if re.fullmatch(ROW_NAME, name)}
+                has_rows = 0 < len(entry.failures) == len(names)
+                _require("a wrong plan", not self.begin and has_rows and _RATES[0] < entry.payments < _RATES[1])
                 self.begin = entry
             case Baseline():
                 _require("a wrong baseline", not self.baseline and 0 <= entry.start < entry.end)

@@ -12,17 +12,18 @@ from quorumquake.checkers.drill.down import Downtime
 from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.harness.core.durations import parse_duration
-from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.entries import Event, Regions, Started
 from quorumquake.harness.records.drill.table import Seconds, Step
 
-_SILENCES_STORE: Final = ("store-dies", "store-freezes", "store-cut-off", "zone-lost")
-_SILENCES_PD: Final = ("pd-dies", "pd-cut-off", "zone-lost")
+_SILENCING: Final = ("kill", "pause", "partition", "zone-loss")
+_OF_PD: Final = ("pd-dies", "pd-cut-off")  # older drills named the member, and not its role
 _OF_FAULT: Final = ("The fault took effect", "The fault was repaired")
 _OF_DISASTER: Final = ("The servers were lost", "The recovery had ended")
 _OF_STEPS: Final = ("The first step began", "The last step ended")
 _OUTAGES: Final = 8  # the most outages that a row lists
+_FAULTS: Final = 12  # likewise for faults
 _SLACK_S: Final = 1.0  # for the vote, the report to PD, and the polls of PD
 
 _TICK: Final = "raftstore.raft-base-tick-interval"
@@ -82,7 +83,7 @@ def steps_of(started: Started, record: DrillRecord, downtime: Downtime) -> list[
     first, last = _OF_STEPS if times.has_steps else _OF_DISASTER if record.recovered else _OF_FAULT
     steps = [
         *(_step_of(event, started.failure, times, settings) for event in events),
-        *(() if times.has_steps else _leader_steps(started.failure, record, times, settings)),
+        *(_fault_steps(times) if times.has_steps else _leader_steps(record, times, settings)),
         *_client_steps(downtime),
         *_state_steps(record, times),
         Step(last, times.after_fault(times.repair, times.repaired)),
@@ -90,16 +91,33 @@ def steps_of(started: Started, record: DrillRecord, downtime: Downtime) -> list[
     return [Step(first, seconds(0, times.effect - times.start)), *sorted(steps, key=lambda step: step.at.most)]
 
 
+def _silences(times: FailureTimes) -> bool:
+    """Whether the failure is one fault, after which the other servers hear nothing of its targets."""
+    return not times.has_steps and all(fault.kind in _SILENCING and "to" not in fault.plan for fault in times.faults)
+
+
 def _step_of(event: Event, failure: str, times: FailureTimes, settings: _Settings) -> Step:
     at, node = times.after_fault(event.since, event.time), printable(event.node, 40)
     is_during = event.time < times.repair
     if event.kind == "pd-leader":
-        fits = is_during and failure in _SILENCES_PD
+        hits_leader = any(fault.plan.get("on") == "pd-leader" or fault.kind == "zone-loss" for fault in times.faults)
+        fits = is_during and _silences(times) and (hits_leader or failure in _OF_PD)
         return Step(f"{node} became PD's leader", at, settings.pd_election(at) if fits else "")
     if event.kind == "evicted":
-        fits = is_during and failure == "disk-hangs" and event.node in times.nodes
+        hangs = not times.has_steps and all(fault.kind.endswith("disk-stall") for fault in times.faults)
+        fits = is_during and hangs and event.node in times.nodes
         return Step(f"PD began to evict {node} as slow", at, settings.eviction(at) if fits else "")
     return Step(f"The eviction of {node} ended", at)
+
+
+def _fault_steps(times: FailureTimes) -> Iterator[Step]:
+    """Yield the start and the repair of each fault, if there are several, and the state for which it has waited."""
+    for number, fault in enumerate(times.faults[:_FAULTS] if times.faults[1:] else (), start=1):
+        what = printable(f"Step {number} ({' of '.join(filter(None, (fault.kind, listed(fault.targets))))})", 120)
+        waited = f": {printable(fault.plan['waited'], 200)}" if "waited" in fault.plan else ""
+        yield Step(f"{what} began{waited}", times.after_fault(fault.start_ns, fault.start_ns))
+        if fault.lasting and fault.end_ns < times.repaired:
+            yield Step(f"{what} was repaired", times.after_fault(fault.removal_ns or fault.end_ns, fault.end_ns))
 
 
 def _state_steps(record: DrillRecord, times: FailureTimes) -> Iterator[Step]:
@@ -108,7 +126,7 @@ def _state_steps(record: DrillRecord, times: FailureTimes) -> Iterator[Step]:
             yield Step(f"PD's state became {printable(change.state, 20)}", times.after_fault(change.since, change.time))
 
 
-def _leader_steps(failure: str, record: DrillRecord, times: FailureTimes, settings: _Settings) -> Iterator[Step]:
+def _leader_steps(record: DrillRecord, times: FailureTimes, settings: _Settings) -> Iterator[Step]:
     """Yield when the first and the last accounts had left the failed stores, if that was before the repair."""
     before = [snapshot for snapshot in record.snapshots if snapshot.time <= times.start]
     held = _accounts_led(before[-1], times.nodes) if before else set[int]()
@@ -125,7 +143,7 @@ def _leader_steps(failure: str, record: DrillRecord, times: FailureTimes, settin
                 is_evicted = any(
                     event.kind == "evicted" and times.start < event.time <= snapshot.time for event in record.events
                 )
-                setting = settings.election(at) if failure in _SILENCES_STORE and not is_evicted else ""
+                setting = settings.election(at) if _silences(times) and not is_evicted else ""
                 yield Step(f"PD reported a new leader for {which}the {regions} that the fault had hit", at, setting)
             left = still
 

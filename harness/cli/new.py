@@ -1,4 +1,4 @@
-"""``quorumquake new``: writes files to begin with: a workload, the examples, or the rights on Kubernetes."""
+"""``quorumquake new``: writes files to begin with: a workload, a scenario, examples, or the rights on Kubernetes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.config.cluster_choice import KUBERNETES_NAME
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.system.install_hint import install_hint
 
 _EXAMPLES: Final = Path(__file__).parents[2] / "examples"  # a link in a checkout, a copy in a wheel
@@ -50,6 +50,26 @@ def new_workload(name: str, folder: Path) -> str:
 
 The second command has a planted bug, and must find an anomaly.
 The last one needs pytest: {install_hint("pytest")}"""
+
+
+def new_scenario(name: str, folder: Path) -> str:
+    """Write one of the drill's own rows to ``folder``; return the next steps.
+
+    Raises:
+        UsageError: there is no such row, or the file exists.
+    """
+    from quorumquake.harness.drill.row_files import OWN_ROWS  # noqa: PLC0415 (slow, only needed here)
+
+    require_names("row", [name], OWN_ROWS)
+    path = folder / OWN_ROWS[name].name
+    if path.exists():
+        raise UsageError(f"{path.name} exists already: remove it, or run this command in another folder")
+    path.write_bytes(OWN_ROWS[name].read_bytes())
+    return f"""\
+{path.name} has the row {name}. Edit it, and give it another name if it becomes another failure:
+
+    quorumquake drill --scenario {path.name} --dry-run
+    quorumquake drill --scenario {path.name} --cluster docker"""
 
 
 def new_k8s(namespace: str, nemeses: Sequence[str], folder: Path) -> str:

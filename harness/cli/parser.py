@@ -295,18 +295,30 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
     multiple=True,
     help="Bound for a column, for all failures or for one: 'lost <= 0', 'pd-dies: down < 15s'. May be repeated.",
 )
+@click.option(
+    "--scenario",
+    cls=GroupedOption,
+    heading=Group.FAULTS,
+    metavar="FILE",
+    type=click.Path(path_type=Path),
+    multiple=True,
+    help="Measure this scenario as a row with the file's name. May be repeated.",
+)
 @dry_run_option("Print the failures and stop.")
 @_JUNIT
-def drill(typed: dict[str, Any], limit: tuple[str, ...], dry_run: bool, junit: Path | None) -> ExitCode:
+def drill(
+    typed: dict[str, Any], limit: tuple[str, ...], scenario: tuple[Path, ...], dry_run: bool, junit: Path | None
+) -> ExitCode:
     """Measure what each failure costs in money and seconds.
 
     Stores and PD fail in turn under payments at a fixed rate. A table shows each loss and each outage.
 
     By default the cluster is simulated, so its seconds are those of a model. The exit code is 1 for an anomaly or a
-    broken limit, and 3 if a row or a limit is unknown, or a failure of --only did not run. With --versus, it is also
-    1 if side B is worse, and 3 if a figure needs more repeats.
+    broken limit, and 3 if a row or a limit is unknown, or a named row did not run. With --versus, it is also 1 if
+    side B is worse, and 3 if a figure needs more repeats.
     """
-    return load("drill.command").drill(with_images(typed, dry_run=dry_run), limit, junit, dry_run=dry_run)
+    options = with_images(typed, dry_run=dry_run) | {"scenario": scenario}
+    return load("drill.command").drill(options, limit, junit, dry_run=dry_run)
 
 
 @cli.command("past-bugs")

@@ -35,7 +35,7 @@ _DOCTOR_CLUSTER: Final = {
 
 @click.group(cls=CommandGroup)
 def new() -> None:
-    """Create a workload, the examples, or roles for Kubernetes."""
+    """Create a workload, a scenario, the examples, or roles for Kubernetes."""
 
 
 @new.command("workload")
@@ -46,6 +46,17 @@ def new_workload(name: str) -> ExitCode:
     NAME names the workload, such as ticket-sales.
     """
     click.echo(load("cli.new").new_workload(name, Path.cwd()))
+    return ExitCode.VALID
+
+
+@new.command("scenario")
+@click.argument("name")
+def new_scenario(name: str) -> ExitCode:
+    """Write a row of the drill to this folder, as a scenario to edit.
+
+    NAME names the row, such as store-dies.
+    """
+    click.echo(load("cli.new").new_scenario(name, Path.cwd()))
     return ExitCode.VALID
 
 

@@ -116,7 +116,7 @@ class DrillOptions(Output):
         "all",
         NAMES,
         "Failures to measure, such as store-dies,pd-dies or disasters. [default: all that the cluster can have, but no"
-        " disaster]",
+        " disaster; none with --scenario]",
     )
     repeat: int = option(
         1,
@@ -220,6 +220,7 @@ LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time",
 SHAPING_A_DRILL: Final = (
     {name: RUN[name] for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")}
     | {name: RUN[name] for name in ("upgrade-to", "bug", "concurrency", "locks", "commit", "keyspace")}
+    | {name: RUN[name] for name in ("read-from", "staleness")}
     | LOAD_OF_DRILL
     | CLIENT
     | SERVERS

@@ -62,6 +62,7 @@ from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.written import WrittenRow
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,6 +77,7 @@ class RunOptions:
         keeps_times: whether a person has written ``faults``. They then keep their times, and each must be verified.
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
+        rows: the rows of a drill that come from the user's scenarios. ``drill`` has their names, too.
     """
 
     workload: str
@@ -360,6 +362,7 @@ class RunOptions:
     keeps_times: bool = False
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
+    rows: tuple[WrittenRow, ...] = ()
 
     @property
     def time_limit_ns(self) -> int:

@@ -79,6 +79,10 @@ class CatchUp:
         self.whole: tuple[int, int] | None = None
         self.why_not = ""
 
+    def has_caught_up(self, group: int, node: str) -> bool:
+        """Return whether a poll has shown that a replica has the log of its leader."""
+        return self.whole is not None or (group, node) in self._done
+
     async def poll(self) -> None:
         """Compare each replica that has not caught up yet with its leader."""
         if self.whole is not None:

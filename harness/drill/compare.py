@@ -167,7 +167,9 @@ def _notes(a: DrillResult, b: DrillResult, pairs: Sequence[RowPair]) -> Iterator
     old, new = payments_of(a), payments_of(b)
     if old and new and old != new:
         yield f"The loads differ: A had {old:g} payments a second, and B had {new:g}. That can change every figure."
-    if other := [pair for pair in pairs if pair.has_other_length]:
+    if changed := [pair.failure for pair in pairs if pair.has_other_steps]:
+        yield f"The steps of {_some(changed)} differ between the drills, so their figures are not judged."
+    if other := [pair for pair in pairs if pair.has_other_length and not pair.has_other_steps]:
         old, new = other[0].lengths
         yield (
             f"The failure times differ: {other[0].failure} lasted {old:.0f} s in A and {new:.0f} s in B, so figures"

@@ -1,27 +1,45 @@
-"""The fault behind each failure of a drill, and the plan: which failures a cluster can have, and for how long."""
+"""The plan of a drill: which of its rows a cluster can have, what they need of it, and how long they last."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Final, Literal, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.facilities import UserHosts, facilities_of
+from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.op import UPGRADE
+from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.history.fault_table import kind_row
+from quorumquake.harness.drill.row_files import OWN_ROWS, own_row
+from quorumquake.harness.feature import ServerNeeds
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import OUTAGE, OUTAGE_KINDS, kind_row, nemesis_row
 from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS
 from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.records.drill.written import WrittenRow
 from quorumquake.harness.records.stalls.bound import Timers
-from quorumquake.nemesis.blast_radius import OF_NODES, why_not_on
+from quorumquake.nemesis.blast_radius import OF_NODES, require_allowed, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
-from quorumquake.nemesis.registry import ALL, why_no_fault
-from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.membership_faults import RollingRestart
+from quorumquake.nemesis.network_faults import ZoneLoss
+from quorumquake.nemesis.registry import ALL, FAULTS, is_own, names_of, why_no_fault
+from quorumquake.nemesis.schedule import Schedule, complete_schedule, describe_fault
+from quorumquake.nemesis.situation import PD, TIKV, Topology
+from quorumquake.nemesis.steps import longest_ns
+from quorumquake.nemesis.targets import role_of
 
 WARM_UP_NS: Final = 10 * SECOND
 SMALLEST_GROUP: Final = 3  # in which one server is a minority
+STOP_WRITES: Final = ("disk-stall", "disk-full")
+_SILENCING: Final = ("kill", "stop", "pause", "partition", ZoneLoss.kind, *STOP_WRITES)
+_ONLY_BY_NAME: Final = ("graceful-restart",)  # older drills lack it, so a comparison with one would be unknown
+# They need nothing of what a run sets up for the other kinds of their nemeses, which would change the servers.
+_WITHOUT_SETUP: Final = (RollingRestart.kind, "clock-skew", *OUTAGE_KINDS)
 _BASELINE_S: Final = (10, 30)  # the shortest, for a short --failure-time, and the usual one
 # These only serve to estimate the length of a drill.
 _RECOVERY_S: Final = 20
@@ -30,138 +48,162 @@ _RESTART_S: Final = {"simulated": 4, "real": 25}  # for each server
 _DISASTER_S: Final = 150
 
 
-class Failure(NamedTuple):
-    """How a drill causes a failure.
-
-    Attributes:
-        kinds: the faults that can cause it; the first one that the cluster has counts.
-        target: ``store`` is the store that leads the most regions with accounts, ``zone`` the largest zone that leads
-            any, and ``pd`` PD's leader.
-        seconds: how long it lasts with the default timers of TiKV and PD; 0 if it ends by itself.
-        parameters: the parameters of the fault.
-        needs_majority: whether the target stops serving, so that others must take over.
-        raises_score: whether PD notices it by the store's slow score.
-    """
-
-    kinds: tuple[str, ...]
-    target: Literal["store", "pd", "zone", "all"]
-    seconds: int = 0
-    parameters: Mapping[str, Any] = {}
-    needs_majority: bool = True
-    raises_score: bool = False
-
-
-# A server may exit under a long fault of its disk. Only the outage faults expect that; kept clusters lack them.
-_HANGS: Final = ("outage-disk-stall", "disk-stall")
-# An election takes up to 20 s, and a request to a silent store 20 s more. PD evicts a store after about 30 s.
-TABLE: Final = {
-    "store-dies": Failure(("kill",), "store", 45),
-    "store-freezes": Failure(("pause",), "store", 60),
-    "store-cut-off": Failure(("partition",), "store", 60, {"shape": "alone"}),
-    "slow-network": Failure(("delay",), "store", 45, {"delay_ms": 100}, needs_majority=False),
-    "slow-syncs": Failure(("disk-latency",), "store", 45, {"delay_ms": 10}, needs_majority=False, raises_score=True),
-    "starved-cpu": Failure(("cpu-starve",), "store", 45, {"percent": 5}, needs_majority=False, raises_score=True),
-    "disk-full": Failure(("outage-disk-full", "disk-full"), "store", 45, {"reserve_ms": 0}),
-    "disk-hangs": Failure(_HANGS, "store", 60, raises_score=True),
-    "pd-dies": Failure(("kill",), "pd", 30),
-    "pd-cut-off": Failure(("partition",), "pd", 30, {"shape": "alone"}),
-    "pd-disk-hangs": Failure(_HANGS, "pd", 45),
-    "rolling-restart": Failure(("rolling-restart",), "all", needs_majority=False),
-    "zone-lost": Failure(("zone-loss",), "zone", 60, {"how": "dead"}),
-    UPGRADE: Failure((UPGRADE,), "all", needs_majority=False),
-}
-
-
-def chosen_failures(names: Sequence[str], *, has_upgrade: bool) -> list[str]:
-    """Return the failures that ``--drill`` asks for, in the order of the rows. Raises UsageError."""
-    require_names("failure", names, [ALL, *FAILURES])
-    wanted = {*names, *(TABLE.keys() - {UPGRADE} if ALL in names else ()), *([UPGRADE] if has_upgrade else ())}
-    return [name for name in FAILURES if name in wanted]
-
-
-def needs_disks(name: str) -> bool:
-    """Return whether the cluster must provide the disks of its nodes for a failure."""
-    return name in TABLE and bool(kind_row(TABLE[name].kinds[0]).disk)
-
-
-def duration_ns(failure: Failure, timers: Timers, given_s: float | None) -> int:
-    """Return how long a failure lasts.
-
-    Slow timers prolong it. Quick ones do not shorten it, so that shares of failed payments stay comparable.
-    """
-    if not failure.seconds:
-        return 0
-    if given_s:
-        return round(given_s * SECOND)
-    usual = Timers()
-    longer_ms = timers.election_ms - usual.election_ms if failure.target != "pd" else 0
-    if failure.target != "store":
-        longer_ms = max(longer_ms, timers.pd_election_ms - usual.pd_election_ms)
-    return failure.seconds * SECOND + 2 * max(longer_ms, 0) * MILLISECOND
-
-
-def plan_drill(names: Sequence[str], cluster: Cluster, topology: Topology, given_s: float | None) -> DrillPlan:
-    """Plan these failures; ``given_s`` is ``--failure-time``.
+def chosen_rows(options: RunOptions) -> list[WrittenRow]:
+    """Return the rows that ``--drill`` asks for, in order. An upgrade and a disaster have no steps.
 
     Raises:
-        UsageError: the options rule out all of them.
+        UsageError: a name is wrong.
+    """
+    names, of_files = options.drill or (), {row.name: row for row in options.rows}
+    require_names("failure", names, [ALL, *FAILURES, *of_files])
+    wanted = {*names, *(default_rows() if ALL in names else ())} - {*of_files, UPGRADE}
+    own = [own_row(name) if name in OWN_ROWS else _without_steps(name) for name in FAILURES if name in wanted]
+    has_upgrade = UPGRADE in names or len(options.releases) > 1
+    return [*own, *options.rows, *([_without_steps(UPGRADE)] if has_upgrade else [])]
+
+
+def default_rows() -> list[str]:
+    """Return the names of the rows that ``all`` stands for."""
+    return [name for name in OWN_ROWS if name not in _ONLY_BY_NAME]
+
+
+def _without_steps(name: str) -> WrittenRow:
+    return WrittenRow(name, FAILURES[name], ())
+
+
+def plain_kind(kind: str) -> str:
+    """Return the kind without the mark of an outage: ``disk-full`` for ``outage-disk-full``."""
+    return kind.removeprefix(f"{OUTAGE}-")
+
+
+def needs_of_rows(rows: Sequence[WrittenRow]) -> ServerNeeds:
+    """Return what the cluster must get for these rows. Disks are optional: a row says if it lacks them."""
+    faults = [fault for row in rows for fault in row.faults]
+    nemeses = names_of(fault.kind for fault in faults if fault.kind not in _WITHOUT_SETUP)
+    return ServerNeeds(
+        setups=(Setup.DISKS,) if any(kind_row(fault.kind).disk for fault in faults) else (),
+        nemeses=tuple(name for name in nemeses if nemesis_row(name).setup),
+        faults=tuple(fault for fault in faults if not kind_row(fault.kind).disk),
+    )
+
+
+def scaled(row: PlannedFailure, topology: Topology, timers: Timers, given_s: float | None) -> list[PlannedFault]:
+    """Return the steps of a row with the lengths that they have on this cluster. ``given_s`` is ``--failure-time``.
+
+    Slow timers prolong a fault. Quick ones do not shorten it, so that shares of failed payments stay comparable.
+    """
+    usual = Timers()
+
+    def length_ns(fault: PlannedFault) -> int:
+        if given_s:
+            return round(given_s * SECOND)
+        nodes = set(fault.plan.get("nodes", topology.servers))
+        of_stores = timers.election_ms - usual.election_ms if nodes & {*topology.stores} else 0
+        of_pd = timers.pd_election_ms - usual.pd_election_ms if nodes & {*topology.pds} else 0
+        return fault.duration + 2 * max(of_stores, of_pd, 0) * MILLISECOND
+
+    return [
+        replace(fault, duration=length_ns(fault)) if row.scaled and fault.duration else fault for fault in row.faults
+    ]
+
+
+def plan_drill(options: RunOptions, cluster: Cluster, topology: Topology) -> DrillPlan:
+    """Plan the rows of a drill.
+
+    Raises:
+        UsageError: a step is wrong, or the options rule out all rows.
         EnvironmentFailure: the cluster can have none of them.
     """
     shortest_s, usual_s = _BASELINE_S
-    baseline_ns = round(min(max(given_s or usual_s, shortest_s), usual_s) * SECOND)
+    baseline_ns = round(min(max(options.failure_time_s or usual_s, shortest_s), usual_s) * SECOND)
     facilities = facilities_of(cluster)
     timers = (facilities.failover_timers or facilities.timers)()
-    capabilities = cluster.capabilities()
+    written = chosen_rows(options)
     rows = []
     at = WARM_UP_NS + baseline_ns
-    for name in names:
-        if name in DISASTERS:
-            rows.append(PlannedFailure(name, DISASTER, at, 0))
-            at += _DISASTER_S * SECOND
-            continue
-        failure = TABLE[name]
-        lacks = {kind: "" if kind == UPGRADE else why_no_fault(kind, capabilities) for kind in failure.kinds}
-        kind = next((kind for kind, lack in lacks.items() if not lack), failure.kinds[-1])
-        why_not = _why_ruled_out(failure, kind, cluster, topology) or lacks[kind]
-        duration = 0 if why_not else duration_ns(failure, timers, given_s)
-        rows.append(PlannedFailure(name, kind, at, duration, why_not))
-        at += 0 if why_not else duration + _further_s(name, cluster) * SECOND
+    for scenario in written:
+        row = _planned(scenario, at, cluster, topology)
+        steps = scaled(row, topology, timers, options.failure_time_s)
+        lines = tuple(map(describe_fault, steps)) if scenario in options.rows else ()
+        rows.append(replace(row, duration=max((step.duration for step in steps), default=0), lines=lines))
+        at += 0 if row.why_not else _expected_ns(row, steps, cluster, topology)
     if all(row.why_not for row in rows):
-        is_of_options = all(_why_ruled_out(TABLE[row.name], row.kind, cluster, topology) for row in rows)
+        is_of_options = all(_why_ruled_out(scenario, cluster, topology) for scenario in written)
         reasons = "; ".join(f"{row.name}: {row.why_not}" for row in rows)
         raise (UsageError if is_of_options else EnvironmentFailure)(f"the drill can have no failure here ({reasons})")
-    return DrillPlan(tuple(rows), baseline_ns, at)
+    return DrillPlan(tuple(rows), baseline_ns, at, options.preload)
 
 
-def _further_s(name: str, cluster: Cluster) -> int:
-    """Estimate the seconds that a row takes besides the duration of its fault."""
-    if TABLE[name].target == "all":
-        return _RECOVERY_S + len(cluster.nodes) * _RESTART_S["simulated" if cluster.deterministic else "real"]
-    return _RECOVERY_S + (_SLOW_SCORE_S if name == "disk-hangs" else 0)
+def _planned(scenario: WrittenRow, at: int, cluster: Cluster, topology: Topology) -> PlannedFailure:
+    """Return a row with its completed steps, or with the reason why the cluster cannot have it."""
+    capabilities = cluster.capabilities()
+
+    def available(fault: PlannedFault) -> PlannedFault:  # kept clusters lack the kinds of outages
+        is_lacking = why_no_fault(fault.kind, capabilities) and plain_kind(fault.kind) in STOP_WRITES
+        return replace(fault, kind=plain_kind(fault.kind)) if is_lacking else fault
+
+    faults = [available(fault) for fault in scenario.faults]
+    lacks = (why_no_fault(fault.kind, capabilities) for fault in faults)
+    why_not = _why_ruled_out(scenario, cluster, topology) or next(filter(None, lacks), "")
+    schedule = Schedule(()) if why_not else complete_schedule(faults, topology)
+    if hosts := facilities_of(cluster).hosts:
+        require_allowed(schedule, hosts.hosts_file)
+    kind = faults[0].kind if faults else DISASTER if scenario.name in DISASTERS else UPGRADE
+    return PlannedFailure(
+        scenario.name, kind, at, 0, why_not, scenario.title, schedule.faults, scenario.scaled, scenario.digest
+    )
 
 
-def _why_ruled_out(failure: Failure, kind: str, cluster: Cluster, topology: Topology) -> str:
-    """Return why the options or the hosts file rule a failure out; empty if they do not."""
+def _expected_ns(row: PlannedFailure, steps: Sequence[PlannedFault], cluster: Cluster, topology: Topology) -> int:
+    if row.kind == DISASTER:
+        return _DISASTER_S * SECOND
+    restarts = (row.kind == UPGRADE) + sum(step.kind == RollingRestart.kind for step in steps)
+    restarts_s = restarts * len(cluster.nodes) * _RESTART_S["simulated" if cluster.deterministic else "real"]
+    evicts = any(plain_kind(step.kind) == "disk-stall" and step.plan["nodes"][0] in topology.stores for step in steps)
+    return (longest_ns(steps) if steps else 0) + (_RECOVERY_S + restarts_s + evicts * _SLOW_SCORE_S) * SECOND
+
+
+def _why_ruled_out(scenario: WrittenRow, cluster: Cluster, topology: Topology) -> str:
+    """Return why the options or the hosts file rule a row out; empty if they do not."""
     facilities = facilities_of(cluster)
-    if kind == UPGRADE:
+    if scenario.name == UPGRADE:
         return "" if facilities.upgrades else "it needs --cluster docker and --upgrade-to"
-    if facilities.hosts is not None:
-        if kind not in OF_NODES:
-            return "on a cluster that it did not create, quorumquake only kills, freezes or cuts off a single server"
-        candidates = topology.pds if failure.target == "pd" else topology.stores
-        reasons = [why_not_on(kind, node, facilities.hosts.hosts_file) for node in candidates]
-        lack = f"the hosts file has no {'member of PD' if failure.target == 'pd' else 'store'}"
-        return next(iter(reasons), lack) if all(reasons) else ""
-    if failure.target == "zone" and not topology.zones:
-        return "the cluster has no zones; add --zones, or a --topology whose stores differ in a location label"
-    members, replicas = len(topology.pds), min(topology.replicas, len(topology.stores))
-    if failure.needs_majority and failure.target == "pd" and members < SMALLEST_GROUP:
+    if hosts := facilities.hosts:
+        return next(filter(None, (_why_not_on_hosts(fault, hosts, topology) for fault in scenario.faults)), "")
+    if any(fault.kind == ZoneLoss.kind for fault in scenario.faults) and not topology.zones:
+        return FAULTS[ZoneLoss.kind].why_impossible(topology)
+    members = len(topology.pds)
+    if PD in _roles_that_fail_over(scenario.faults) and members < SMALLEST_GROUP:
         return f"PD has {count(members, 'member')}, and needs {SMALLEST_GROUP} to keep a majority"
-    return why_no_majority(failure, replicas)
+    return why_no_majority(scenario.faults, min(topology.replicas, len(topology.stores)))
 
 
-def why_no_majority(failure: Failure, replicas: int) -> str:
-    """Return a reason if no store could take over from the target of a failure; otherwise empty."""
-    if failure.needs_majority and failure.target != "pd" and replicas < SMALLEST_GROUP:
+def _why_not_on_hosts(fault: PlannedFault, hosts: UserHosts, topology: Topology) -> str:
+    if fault.kind not in OF_NODES:
+        is_allowed = is_own(fault.kind) or not (fault.duration or fault.kind == RollingRestart.kind)
+        why_not = "on a cluster that it did not create, quorumquake only kills, freezes or cuts off a single server"
+        return "" if is_allowed else why_not
+    if not (role := _role_hit(fault)):
+        return ""
+    reasons = [why_not_on(fault.kind, node, hosts.hosts_file) for node in topology.roles.get(role, ())]
+    lack = f"the hosts file has no {'member of PD' if role == PD else 'store'}"
+    return next(iter(reasons), lack) if all(reasons) else ""
+
+
+def why_no_majority(faults: Sequence[PlannedFault], replicas: int) -> str:
+    """Return a reason if these faults ask for a failover, and no store could take over; otherwise empty."""
+    if replicas < SMALLEST_GROUP and TIKV in _roles_that_fail_over(faults):
         return f"a region has {count(replicas, 'replica')}, and needs {SMALLEST_GROUP} to keep a majority"
     return ""
+
+
+def _roles_that_fail_over(faults: Sequence[PlannedFault]) -> Iterator[str]:
+    """Yield the roles whose leaders the faults silence. A fault that names its nodes may force an outage."""
+    for fault in faults:
+        if plain_kind(fault.kind) in _SILENCING and "to" not in fault.plan:
+            yield TIKV if fault.kind == ZoneLoss.kind else _role_hit(fault)
+
+
+def _role_hit(fault: PlannedFault) -> str:
+    on = fault.plan.get("on")
+    return role_of(on) if isinstance(on, str) else ""

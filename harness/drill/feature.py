@@ -7,8 +7,6 @@ import contextlib
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from msgspec.structs import replace
-
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
@@ -21,13 +19,12 @@ from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
 from quorumquake.harness.drill.disaster.link import DisasterFaults
-from quorumquake.harness.drill.failures import chosen_failures, needs_disks, plan_drill
+from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
 from quorumquake.harness.drill.orders import Orders
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
-from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
@@ -72,15 +69,16 @@ class Drill(RecordedCheck):
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
-        wants_disks = any(name == ALL or needs_disks(name) for name in options.drill or ())
-        return ServerNeeds(setups=(Setup.DISKS,)) if wants_disks else of_disasters.server_needs(options)
+        if disaster_among(options.drill):
+            return of_disasters.server_needs(options)
+        return needs_of_rows(chosen_rows(options))
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
         if not spec.drill:
             option = next(iter(of_disasters.given_options(spec)), "--failure-time")
             raise UsageError(f"{option} is for a drill: use `quorumquake drill`")
-        self._names = chosen_failures(spec.drill, has_upgrade=len(spec.releases) > 1)
+        chosen_rows(spec)  # it refuses a wrong name
         if not isinstance(workload, Payments):
             raise UsageError(f"a drill needs the workload {Payments.name}, not {spec.workload}")
         if spec.system_name != "tikv":
@@ -100,8 +98,7 @@ class Drill(RecordedCheck):
         self._cluster = cluster
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
-        plan = plan_drill(self._names, self._cluster, topology, self.spec.failure_time_s)
-        return Schedule((), drill=replace(plan, preload=self.spec.preload))
+        return Schedule((), drill=plan_drill(self.spec, self._cluster, topology))
 
     # The run.
 

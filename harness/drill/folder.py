@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,7 +20,7 @@ from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.parts import separated
 from quorumquake.harness.drill.result import has_begun, planned_result, repeat_of, with_runs
 from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFolder
-from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.records.drill.table import ROW_NAME
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
@@ -90,7 +91,7 @@ def _read_stored(folder: Path) -> DrillResult:
         if not specs:
             raise UsageError(f"the drill {folder} has neither {DRILL_RESULT} nor a run")
         return replace(planned_result(specs, folder / REPORT, {}, 0), has_ended=False)
-    if not stored.repeats or any(row.failure not in FAILURES for row in stored.rows):
+    if not stored.repeats or not all(re.fullmatch(ROW_NAME, row.failure) for row in stored.rows):
         raise UsageError(f"{folder / DRILL_RESULT} is damaged, or from a newer version of quorumquake")
     return replace(stored, folder=str(folder), page=str(folder / REPORT))  # it may have moved
 

@@ -9,7 +9,7 @@ from typing import Final, Literal, NamedTuple
 from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.table import FAILURES, HARNESS_LIMIT, Row
+from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Row
 from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
 from quorumquake.reports.drill.summary import amount_words, down_of, figure_of, figure_words, rows_of
 
@@ -61,7 +61,6 @@ class DrillLimit(NamedTuple):
             raise UsageError(f"{text!r} is not a limit of a drill, such as 'down < 30s' or 'pd-dies: failed <= 5%'")
         failure, column, sign, written = match.groups("")
         where = f"the limit {text!r}: "
-        require_names("failure", filter(None, [failure]), FAILURES, where)
         require_names("column", [column], COLUMNS, where)
         unit = COLUMNS[column].unit
         form, expected = _BOUNDS[unit]

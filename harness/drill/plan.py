@@ -15,13 +15,16 @@ from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
+from quorumquake.harness.drill.failures import default_rows
 from quorumquake.harness.drill.folder import runs_in, write_drill
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.parts import parts_of
 from quorumquake.harness.drill.result import planned_result, repeat_of, settings_in_files, with_runs
+from quorumquake.harness.drill.row_files import read_rows
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, make_latest_beside
 from quorumquake.harness.records.drill.disasters import ALL_DISASTERS
 from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.records.drill.written import WrittenRow
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -32,7 +35,7 @@ class PlannedDrill:
     """The runs of one drill. Nothing is written before ``open_folder``.
 
     Args:
-        options: the options of the command, by name.
+        options: the options of the command, by name. ``scenario`` has the paths of files that are rows.
         limits: what each repeat must keep.
         release: the release that the drill tests, if a gate has several drills.
 
@@ -42,17 +45,15 @@ class PlannedDrill:
         parts: the runs of the first repeat. Each disaster has one of its own.
         repeats: the number of repeats.
         against: side A, if this drill is side B of ``--versus``.
-        notes: what the plan must say about that comparison.
+        notes: what the plan must say about the files, or about that comparison.
 
     Raises:
         UsageError: a name or a value is wrong.
     """
 
     def __init__(self, options: Mapping[str, Any], limits: Sequence[DrillLimit], release: str = "") -> None:
-        failures = options.get("only", (ALL,))
-        if not failures:
-            raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
-        require_names("failure", failures, [*FAILURES, ALL, ALL_DISASTERS])
+        files = read_rows(options.get("scenario", ()), options)
+        options, failures = files.options, _names_of_rows(options, files.rows, limits)
         judged = options.get("judge", ())
         require_names("column", judged, COLUMNS)
         of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS}
@@ -62,8 +63,9 @@ class PlannedDrill:
         self.repeats: int = options.get("repeat", 1)
         parts = parts_of(failures, of_runs)
         self.specs = {
-            ", ".join((self.name, *(part["drill"] if parts[1:] else ()), f"seed {run_seed}")): spec_of(
-                WORKLOAD, part | {"seed": run_seed}, {}
+            ", ".join((self.name, *(part["drill"] if parts[1:] else ()), f"seed {run_seed}")): dataclasses.replace(
+                spec_of(WORKLOAD, part | {"seed": run_seed}, {}),
+                rows=tuple(row for row in files.rows if row.name in part["drill"]),
             )
             for run_seed in range(seed, seed + self.repeats)
             for part in parts
@@ -71,7 +73,7 @@ class PlannedDrill:
         self.parts = list(self.specs.values())[: len(parts)]
         self.first = self.parts[0]
         self.against: PlannedDrill | None = None
-        self.notes: list[str] = []
+        self.notes = files.notes
         in_order = ",".join(column for column in COLUMNS if column in judged)
         self._settings = settings_in_files(self.first) | ({"--judge": in_order} if judged else {})
         self._folder = Path()
@@ -111,6 +113,19 @@ class PlannedDrill:
                     outcome = replace(outcome, folder=str(run.path))  # its process was killed before it answered
                 runs.append(repeat_of(spec.seed, outcome, self._folder))
         return with_runs(replace(plan, has_ended=has_ended), runs or plan.repeats, self.limits)
+
+
+def _names_of_rows(options: Mapping[str, Any], files: Sequence[WrittenRow], limits: Sequence[DrillLimit]) -> list[str]:
+    """Return the names of ``only`` and those of the files. Raise a UsageError if one, or that of a limit, is wrong."""
+    own, of_files = options.get("only", () if files else (ALL,)), [row.name for row in files]
+    if not own and not files:
+        raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
+    if twice := [name for name in of_files if name in own or (ALL in own and name in default_rows())]:
+        raise UsageError(f"two rows would have the name {twice[0]}: rename its file, or leave it out of `only`")
+    require_names("failure", own, [*FAILURES, ALL, ALL_DISASTERS])
+    for limit in limits:
+        require_names("failure", filter(None, [limit.failure]), [*FAILURES, *of_files], f"the limit {limit.text!r}: ")
+    return [*own, *of_files]
 
 
 def as_outcome(result: DrillResult) -> RunOutcome:

@@ -46,6 +46,12 @@ class Recovery:
             self._usual_leaders = set(self._watch.regions_led())
         return why_not
 
+    def catch_up_of(self, node: str) -> CatchUp | None:
+        """Begin to follow a node that has just been repaired; return None if it reveals no replica."""
+        if node in self._silent:
+            return None
+        return CatchUp([node], self._members, self._watch, self._lookout, self._clock, since=self._clock.now())
+
     async def after(self, failure: str, nodes: Sequence[str], repair: tuple[int, int], *, is_last: bool) -> Ended:
         """Wait after a failure of these nodes. ``repair`` has the start and the end of its repair.
 

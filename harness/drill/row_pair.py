@@ -13,7 +13,7 @@ from quorumquake.harness.config.command_options import MOST_REPEATS
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.drill.rank_test import Tested, can_differ, judge_shift
 from quorumquake.harness.records.drill.disasters import DISASTERS
-from quorumquake.harness.records.drill.table import Row
+from quorumquake.harness.records.drill.table import Row, title_among
 from quorumquake.reports.drill.result import (
     COLUMNS,
     ComparedFailure,
@@ -65,6 +65,9 @@ class RowPair:
             self._unfair |= dict.fromkeys(_GROW_WITH_LOAD, "it grows with the load, which differs")
         if self.has_other_length:
             self._unfair |= dict.fromkeys(_GROW_WITH_TIME, "it depends on the length of the fault, which differs")
+        self.has_other_steps = len({row.digest for row in (*self._a, *self._b) if row.state == "measured"}) > 1
+        if self.has_other_steps:
+            self._unfair |= dict.fromkeys(COLUMNS, "the rows have one name, but other steps")
         self.crowding = next(filter(None, (repeat.crowding_in(failure) for repeat in (*a.repeats, *b.repeats))), "")
         if self.crowding:
             self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {self.crowding}")
@@ -85,15 +88,16 @@ class RowPair:
 
     def compared(self, tests: int) -> ComparedFailure:
         """Judge all columns. ``tests`` counts the tested figures of all failures."""
+        title = title_among([*self._b, *self._a])
         for side, rows in (("A", self._a), ("B", self._b)):
             if all(row.state != "measured" for row in rows):
-                return ComparedFailure(self.failure, "unknown", why=f"{side} has not measured it: {rows[0].why}")
+                return ComparedFailure(self.failure, "unknown", {}, f"{side} has not measured it: {rows[0].why}", title)
         columns = {column: self._column(column, tests) for column in COLUMNS}
         for column, figure in columns.items():
             if column in self._named and figure.judgement == "unknown":  # the user asked, and has no answer
                 columns[column] = replace(figure, may_be_worse=True)
         deciding = min(columns.values(), key=lambda figure: _FIRST_TO_LAST.index(figure.judgement))
-        return ComparedFailure(self.failure, deciding.judgement, columns)
+        return ComparedFailure(self.failure, deciding.judgement, columns, title=title)
 
     def _column(self, column: str, tests: int) -> ComparedFigure:
         a, b = summary_of(self._a, column), summary_of(self._b, column)
@@ -132,7 +136,8 @@ def _measured(rows: Sequence[Row]) -> int:
 
 
 def _length(rows: Sequence[Row]) -> float:
-    return median([row.lasted for row in rows if row.lasted] or [0.0])
+    lengths = (row.lasted if row.held is None else row.held for row in rows)
+    return median([length for length in lengths if length] or [0.0])
 
 
 def payments_of(drill: DrillResult) -> float:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import itertools
-from collections import Counter
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
 
 from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.api.drill import Lookout, Watch
@@ -13,38 +14,29 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import UPGRADE, Op
 from quorumquake.harness.core.planned import PlannedFault
-from quorumquake.harness.core.text import listed, lower_first
+from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.time import SECOND, Clock
-from quorumquake.harness.drill.failures import TABLE, WARM_UP_NS, Failure, duration_ns, why_no_majority
-from quorumquake.harness.drill.orders import Orders
+from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, why_no_majority
+from quorumquake.harness.drill.majorities import Majorities
+from quorumquake.harness.drill.orders import Orders, Played
 from quorumquake.harness.drill.recovery import Recovery
 from quorumquake.harness.drill.service import ServiceLevel
 from quorumquake.harness.feature import Run
-from quorumquake.harness.records.drill.entries import Baseline, Begin, Ended, Entry, Skipped, Started
-from quorumquake.harness.records.drill.table import FAILURES
-from quorumquake.nemesis.blast_radius import why_not_on
+from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
+from quorumquake.nemesis.blast_radius import forbidden_nodes
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
-from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import NotApplicable, Topology
 
 if TYPE_CHECKING:  # it loads Docker
     from quorumquake.harness.drill.disaster.course import Course
 
 _RETRY_NS: Final = 2 * SECOND
-_REPAIRS: Final = 5  # attempts
 _UPGRADE_TRIES: Final = 30  # for each server, while the cluster is not ready for it
 _TARGET_NS: Final = 120 * SECOND  # the longest wait until a target is ready for its failure
 _REST_NS: Final = 5 * SECOND  # without a move of a leader
 _AWAIT_REST_NS: Final = 40 * SECOND  # at most, because a busy cluster never rests
 _FRESH_SCORE: Final = 2  # a slow score doubles every 3 s, so PD evicts a store with a higher score too early
-
-
-class _Outcome(NamedTuple):
-    """The nodes that a fault has hit, the start and the end of its repair, and why it may still be in force."""
-
-    nodes: Sequence[str]
-    repair: tuple[int, int]
-    why_unrepaired: str = ""
+_RAISE_SCORE: Final = ("disk-latency", "cpu-starve", "disk-stall", "disk-slow")
 
 
 class Rows:
@@ -73,16 +65,17 @@ class Rows:
         self._recovery = Recovery(run, clock, lookout, watch, service)
         self._topology = Topology.of(run.cluster.nodes, (), ())
         self._hosts = facilities_of(run.cluster).hosts
-        self._ids = itertools.count(1)
 
     async def carry_out(self, plan: DrillPlan, payments: float, of_clients: Mapping[str, str]) -> None:
         """Carry out all rows, or skip them. ``of_clients`` has the settings of the clients, for the record."""
         self._timers, settings = await self._lookout.timers()
-        self._record(Begin(self._clock.now(), [row.name for row in plan.rows], payments, {**settings, **of_clients}))
+        titles = {row.name: row.title for row in plan.rows}
+        digests = {row.name: row.digest for row in plan.rows if row.digest}
+        self._record(Begin(self._clock.now(), list(titles), payments, {**settings, **of_clients}, titles, digests))
         why_spoilt = await self._take_baseline(plan.baseline_ns, payments)
         last = [row for row in plan.rows if not row.why_not][-1]
         for number, row in enumerate(plan.rows, start=1):
-            title = f"{number} of {len(plan.rows)}: {lower_first(FAILURES[row.name])}"
+            title = f"{number} of {len(plan.rows)}: {lower_first(row.title)}"
             why_not = row.why_not or why_spoilt
             if not why_not:
                 try:
@@ -114,23 +107,29 @@ class Rows:
         if self._disaster:
             await self._disaster.carry_out(title, self._lookout, self._watch, self._recovery)
             return ""
-        failure = TABLE[row.name]
-        given, nodes = await self._await_target(failure, row.kind)
-        duration = duration_ns(failure, self._timers, self._run.features.spec.failure_time_s)
-        ids = [next(self._ids) for _ in (nodes if row.kind == UPGRADE else [row])]
-        score = self._watch.slow_score(nodes[0]) if failure.raises_score else 0
+        steps = scaled(row, self._topology, self._timers, self._run.features.spec.failure_time_s)
+        if reason := why_no_majority(steps, min(len(region.voters) for region in self._watch.regions)):
+            raise NotApplicable(reason)
+        score = await self._await_targets(steps)
+        first_id = self._orders.next_id
+        ids = list(range(first_id, first_id + len(steps))) or self._orders.take_ids(len(self._topology.servers))
         self._record(Started(self._clock.now(), row.name, ids, score if score > _FRESH_SCORE else 0))
-        self._run.watcher.say(title + (f" ({listed(nodes)}, for {duration / SECOND:g} s)" if duration else ""))
-        if row.kind == UPGRADE:
-            outcome = await self._upgrade(ids)
-        else:
-            plan = FAULTS[row.kind].complete({**given, **failure.parameters}, self._topology)
-            outcome = await self._inject(PlannedFault(ids[0], row.kind, 0, duration, plan))
-        ended = await self._recovery.after(row.name, outcome.nodes or nodes, outcome.repair, is_last=is_last)
-        if outcome.why_unrepaired:
-            ended = Ended(ended.time, row.name, None, outcome.why_unrepaired, outcome.why_unrepaired, ended.readmitted)
-        self._record(ended)
+        self._run.watcher.say(title + self._summary(steps))
+        played, forced = await self._play(steps) if steps else (await self._upgrade(ids), [])
+        # The targets of a link are only one of its sides, and a step may have hit no server by name.
+        nodes = [node for node in played.nodes if node in self._topology.servers]
+        hit = self._topology.servers if not nodes or any("to" in step.plan for step in steps) else nodes
+        why_unrepaired = self._why_in_force()
+        ended = await self._recovery.after(row.name, hit, played.repair, is_last=is_last)
+        if why_unrepaired:
+            ended = replace(ended, whole=None, why_not_whole=why_unrepaired, why_unsettled=why_unrepaired)
+        self._record(replace(ended, why_unplayed=played.why_failed, forced=forced))
         return ended.why_unsettled and f"the cluster had not recovered from {row.name}: {ended.why_unsettled}"
+
+    def _summary(self, steps: Sequence[PlannedFault]) -> str:
+        if len(steps) > 1:
+            return f" ({count(len(steps), 'step')})"
+        return "".join(f" (for {step.duration / SECOND:g} s)" for step in steps if step.duration)
 
     # The target.
 
@@ -140,42 +139,37 @@ class Rows:
         while (until := min(self._watch.restless_at + _REST_NS, deadline)) > self._clock.now():
             await self._clock.sleep_until(until)
 
-    async def _await_target(self, failure: Failure, kind: str) -> tuple[dict[str, Any], Sequence[str]]:
-        """Choose the target, once the guards allow it and its slow score has fallen. Raises NotApplicable."""
+    async def _await_targets(self, steps: Sequence[PlannedFault]) -> int:
+        """Wait until the guards allow the first step, and the stores that a step will slow have a low slow score.
+
+        Return the highest of these scores. Raise NotApplicable if the guards do not give way.
+        """
         deadline = self._clock.now() + _TARGET_NS
+        slowing = [step for step in steps if plain_kind(step.kind) in _RAISE_SCORE]
         while True:
-            given, nodes = self._choose_target(failure, kind)
-            refusal = await self._why_refused(nodes)
-            is_fresh = not failure.raises_score or self._watch.slow_score(nodes[0]) <= _FRESH_SCORE
-            if not refusal and (is_fresh or self._clock.now() >= deadline):
-                return given, nodes
+            refusal = await self._why_refused(self._likely_targets(steps[0])) if steps else ""
+            score = max(
+                (self._watch.slow_score(node) for step in slowing for node in self._likely_targets(step)), default=0
+            )
+            if not refusal and (score <= _FRESH_SCORE or self._clock.now() >= deadline):
+                return score
             if self._clock.now() >= deadline:
                 raise NotApplicable(refusal)
             await self._pause(_RETRY_NS)
 
-    def _choose_target(self, failure: Failure, kind: str) -> tuple[dict[str, Any], Sequence[str]]:
-        """Return the target as a scenario names it, and its nodes. Raises NotApplicable."""
-        topology, watch = self._topology, self._watch
-        if failure.target == "all":
-            return {}, topology.servers
-        if reason := why_no_majority(failure, min(len(region.voters) for region in watch.regions)):
-            raise NotApplicable(reason)
-        led = watch.regions_led()
-        if failure.target == "zone":  # of unequal zones the largest, whose loss is the worst
-            zones = {zone: (len(nodes), sum(led[node] for node in nodes)) for zone, nodes in topology.zones.items()}
-            zone = max(zones, key=lambda zone: (zones[zone][1] > 0, *zones[zone]))
-            return {"zone": zone}, topology.zones[zone]
-        candidates = Counter([watch.last_pd_leader]) if failure.target == "pd" else led
-        reasons = {node: self._why_not_on(kind, node) for node in sorted(candidates)}
-        if not (allowed := [node for node, reason in reasons.items() if not reason]):
-            raise NotApplicable(next(iter(reasons.values()), "PD knows no leader of a region with accounts"))
-        node = max(allowed, key=candidates.__getitem__)
-        return {"on": node}, [node]
-
-    def _why_not_on(self, kind: str, node: str) -> str:
-        if self._hosts is not None:
-            return why_not_on(kind, node, self._hosts.hosts_file)
-        return "" if node in self._topology.servers else f"{node} is no node of this cluster"
+    def _likely_targets(self, step: PlannedFault) -> Sequence[str]:
+        """Return the nodes that a step would hit now. The nemesis chooses them when it begins."""
+        forbidden = forbidden_nodes(step.kind, self._hosts)
+        match step.plan.get("on"):
+            case "pd-leader":
+                return [self._watch.last_pd_leader]
+            case "most-leaders":
+                led = self._watch.regions_led()
+                return sorted(
+                    (node for node in self._topology.stores if node not in forbidden), key=lambda node: -led[node]
+                )[:1]
+            case _:
+                return [node for node in step.plan.get("nodes", ()) if node in self._topology.servers]
 
     async def _why_refused(self, nodes: Sequence[str]) -> str:
         """Return why the user's cluster can bear no fault of these nodes now. The nemesis checks that again."""
@@ -186,29 +180,25 @@ class Rows:
             return str(failure)
         return ""
 
-    # The fault.
+    # The faults.
 
-    async def _inject(self, fault: PlannedFault) -> _Outcome:
-        """Inject a fault once, and repair it. An unverified fault has no figures, so it is repaired at once."""
-        done = await self._orders.carry_out(fault.start_op())
-        nodes = done.value.get("targets", ())
-        if not fault.duration:
-            return _Outcome(nodes, (done.time, done.time), self._why_in_force())
-        if _is_verified(done):
-            await self._pause(fault.duration)
-        began = self._clock.now()
-        for _ in range(_REPAIRS):
-            if not (await self._orders.carry_out(fault.stop_op())).error:
-                break
-            await self._pause(_RETRY_NS)
-        return _Outcome(nodes, (began, self._clock.now()), self._why_in_force())
+    async def _play(self, steps: Sequence[PlannedFault]) -> tuple[Played, list[Forced]]:
+        """Carry out the steps. Also return when they left the cluster no way to serve."""
+        nemesis = self._run.nemesis
+        assert nemesis is not None
+        majorities = Majorities(nemesis, self._watch, self._clock, self._topology.pds, self._recovery.catch_up_of)
+        async with asyncio.TaskGroup() as group:
+            following = group.create_task(majorities.follow())
+            played = await self._orders.play(steps, nemesis)
+            following.cancel()
+        return played, majorities.forced
 
     def _why_in_force(self) -> str:
         nemesis = self._run.nemesis
         assert nemesis is not None
         return "its repair could not be verified" if nemesis.in_force() or nemesis.maybe_in_force() else ""
 
-    async def _upgrade(self, ids: Sequence[int]) -> _Outcome:
+    async def _upgrade(self, ids: Sequence[int]) -> Played:
         """Upgrade one server after the other, until one fails."""
         next_step = self._run.features.settings.next_upgrade_step
         assert next_step is not None
@@ -222,7 +212,7 @@ class Rows:
             if done is None or not _is_verified(done):
                 break
         now = self._clock.now()
-        return _Outcome((), (now, now))
+        return Played(list(ids), [], (now, now), "")
 
     async def _pause(self, ns: int) -> None:
         await self._clock.sleep_until(self._clock.now() + ns)

@@ -93,6 +93,9 @@ def make_cluster(
         UsageError: there is no such bug, or the options do not go together with the cluster.
     """
     system = system or system_of(options)
+    for needs in [feature.server_needs(options) for feature in FEATURES]:
+        if needs.faults or needs.nemeses:
+            options = dataclasses.replace(options, nemesis=(*options.nemesis, *needs.nemeses), faults=needs.faults)
     if options.bug is not None and options.bug not in BUGS:
         raise unknown_name("bug", options.bug, BUGS)
     proxy = Proxy() if needs_setup(options.nemesis, Setup.PROXY) else None  # it costs time

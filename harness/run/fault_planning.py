@@ -117,11 +117,9 @@ def prepare_cluster(schedule: Schedule, cluster: Cluster) -> None:
 
 def prepare_for_drill(drill: DrillPlan, cluster: Cluster, keys: Keyspace) -> None:
     """Let the faults of a drill ask the cluster for what they need, and tell the user's hosts what to expect."""
-    faults = [FAULTS[row.kind] for row in drill.rows if not row.why_not and row.kind in FAULTS]
-    for fault in faults:
-        fault.prepare_cluster(cluster)
+    prepare_cluster(Schedule(drill.faults), cluster)
     if hosts := facilities_of(cluster).hosts:
-        hosts.expect({need for fault in faults for need in fault.needs}, (keys.start, keys.end))
+        hosts.expect({need for fault in drill.faults for need in FAULTS[fault.kind].needs}, (keys.start, keys.end))
 
 
 def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology) -> tuple[str, ...]:

@@ -10,7 +10,6 @@ from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.reports.drill.figures import figure_text, median_text, range_text
 from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
-from quorumquake.reports.drill.lines import title_of
 from quorumquake.reports.drill.result import (
     COLUMNS,
     ComparedFailure,
@@ -148,7 +147,7 @@ def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
         lead=upper_first(rest),
         facts=facts,
         settings=[(setting.name, setting.a or _NOT_SET, setting.b or _NOT_SET) for setting in comparison.settings],
-        rows=[(title_of(row.failure), row.why, _figures(row)) for row in comparison.rows],
+        rows=[(row.title or row.failure, row.why, _figures(row)) for row in comparison.rows],
         heads=HEADS,
     )
     write_whole(path, page.encode())

@@ -14,7 +14,7 @@ from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Down, Row, Service, Transfers
 from quorumquake.reports.drill.figures import UNKNOWN, bounds, latency, median_text
-from quorumquake.reports.drill.lines import NO_FAILOVER, Line
+from quorumquake.reports.drill.lines import FORCED, NO_FAILOVER, Line
 from quorumquake.reports.drill.plot import row_plot
 from quorumquake.reports.drill.result import COLUMNS, Repeat
 from quorumquake.reports.drill.summary import summary_of
@@ -119,7 +119,7 @@ def _down(down: Down | None) -> str:
     if down.state == "never":
         return f"{bounds(down.seconds.least, None)}{where}; {NO_FAILOVER[down.state]}"
     time = bounds(down.seconds.least, down.seconds.most) + where
-    return time if down.state == "failover" else f"{time}; {NO_FAILOVER[down.state]}"
+    return time if down.state == "failover" else f"{time}; {NO_FAILOVER.get(down.state, FORCED)}"
 
 
 def _failed(service: Service | None) -> str:

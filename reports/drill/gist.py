@@ -8,7 +8,7 @@ from typing import Final
 from quorumquake.harness.core.text import count
 from quorumquake.harness.records.drill.table import Down
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
-from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
+from quorumquake.reports.drill.lines import FORCED, NO_FAILOVER, NOT_RUN, Line
 from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.summary import known_losses
 
@@ -45,6 +45,8 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         return f"After the disaster, writes were down for {_length(down)} ({failure})."
     if down.state == "failover":
         return f"The longest outage of writes lasted {_length(down)} ({failure})."
+    if down.state == "forced":
+        return f"The longest outage of writes lasted {_length(down)} ({failure}), and was {FORCED}."
     if down.state == "never":
         sentence = f"Writes stayed down even after the repair, for {_length(down)} ({failure})."
     else:

@@ -8,15 +8,15 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.table import FAILURES, Row
+from quorumquake.harness.records.drill.table import BASELINE, Row, title_among
 from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text
 from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
 from quorumquake.reports.drill.summary import rows_of, summary_of
 
-BASELINE: Final = "baseline"
 NOT_RUN: Final = "not run"
 # The states of ``Down`` that have no upper bound.
 NO_FAILOVER: Final = {"until-repair": "not back while the fault lasted", "never": "not back after the repair"}
+FORCED: Final = "forced by the faults"  # the state ``forced``, which blames nobody
 _NUMBER: Final = re.compile(r"\d[\d.,]*")
 
 
@@ -87,11 +87,6 @@ def measured_runs(lines: Sequence[Line]) -> str:
     return f"{_span(runs)} runs" if max(runs, default=0) > 1 else count(max(runs, default=0), "run")
 
 
-def title_of(failure: str) -> str:
-    """Return the words for a failure."""
-    return FAILURES.get(failure, failure)
-
-
 def _baseline(repeats: Sequence[Repeat]) -> Line:
     rows = [Row(BASELINE, "measured", service=repeat.table and repeat.table.baseline) for repeat in repeats]
     cells = {column: _cell(column, summary_of(rows, column), len(rows)) for column in ("failed", "slow")}
@@ -108,7 +103,7 @@ def _line(failure: FailureSummary, rows: list[Row]) -> Line:
         if len(rows) == 1 and (doubt := rows[0].in_doubt) and doubt.count:
             committed = rows[0].committed
             cells["in-doubt"] = Cell(f"{doubt.count:,}", f"{committed.count:,}" if committed else UNKNOWN)
-    return Line(failure.failure, title_of(failure.failure), cells, state, failure.why, rows)
+    return Line(failure.failure, title_among(rows), cells, state, failure.why, rows)
 
 
 def _cell(column: str, summary: Summary | None, runs: int) -> Cell:
@@ -120,6 +115,8 @@ def _cell(column: str, summary: Summary | None, runs: int) -> Cell:
         if summary.states.get(state)
     ]
     tone = "bad" if notes else ""
+    if forced := summary.states.get("forced"):
+        notes.append(FORCED if runs == 1 else f"{FORCED} in {forced} of {runs} runs")
     if summary.count < runs:
         notes.append(f"unknown in {runs - summary.count} of {runs} runs")
     text, spread = median_text(column, summary), range_text(column, summary)

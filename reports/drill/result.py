@@ -85,7 +85,7 @@ class FailureSummary(msgspec.Struct, frozen=True):
     """One row of the table, over all repeats.
 
     Attributes:
-        failure: a key of ``FAILURES``.
+        failure: its name.
         state: ``measured`` or ``skipped`` if it was so in every repeat; otherwise ``unknown``. An unknown row still
             has the figures of the repeats that measured it.
         why: why it is not measured, as a phrase.
@@ -98,6 +98,7 @@ class FailureSummary(msgspec.Struct, frozen=True):
     why: str = ""
     measured: int = 0
     columns: dict[str, Summary] = {}
+    title: str = ""
 
 
 class Repeat(msgspec.Struct, frozen=True):
@@ -248,6 +249,7 @@ class ComparedFailure(msgspec.Struct, frozen=True):
     judgement: Judgement
     columns: dict[str, ComparedFigure] = {}
     why: str = ""
+    title: str = ""
 
 
 class DrillComparison(msgspec.Struct, frozen=True):

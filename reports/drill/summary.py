@@ -10,7 +10,7 @@ from statistics import median
 from quorumquake.checkers.drill.after_repair import worst_stretch
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.records.drill.table import FAILURES, Down, Row, Transfers
+from quorumquake.harness.records.drill.table import Down, Row, Transfers, title_among
 from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, Repeat, Summary, Unit
 
 
@@ -19,7 +19,7 @@ def figure_of(row: Row, column: str) -> Figure | None:
     if row.state != "measured":
         return None
     if down := down_of(row, column):
-        return Figure(down.seconds.least, down.seconds.most if down.state in ("none", "failover") else None)
+        return Figure(down.seconds.least, down.seconds.most if down.state in ("none", "failover", "forced") else None)
     if column == "whole-again":
         return row.whole_again and Figure(row.whole_again.least, row.whole_again.most)
     if column == "failed-after":
@@ -81,7 +81,7 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
 def summarise(repeats: Sequence[Repeat], named: Sequence[str] = ()) -> list[FailureSummary]:
     """Return a summary for each failure that a repeat has, or that is ``named``."""
     found = [row.failure for repeat in repeats if repeat.table for row in repeat.table.rows]
-    return [_summarise(rows_of(repeats, name)) for name in dict.fromkeys([*found, *named]) if name in FAILURES]
+    return [_summarise(rows_of(repeats, name)) for name in dict.fromkeys([*found, *named])]
 
 
 def _summarise(rows: Sequence[Row]) -> FailureSummary:
@@ -96,6 +96,7 @@ def _summarise(rows: Sequence[Row]) -> FailureSummary:
         why=why,
         measured=len(rows) - len(lacking),
         columns={column: summary for column in COLUMNS if (summary := summary_of(rows, column))},
+        title=title_among(rows),
     )
 
 

@@ -5,7 +5,7 @@ All times are those of the history, in ns.
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -22,12 +22,15 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
         settings: the timers of the servers and of the client that can govern a wait, each with its value as text.
             A store's timers have TiKV's keys, such as ``raftstore.raft-base-tick-interval``; the others begin with
             ``pd.`` or ``client.``. A timer that the servers do not report is missing.
+        titles, digests: those of ``Row``, by the name of the failure.
     """
 
     time: int
     failures: list[str]
     payments: float
     settings: dict[str, str] = {}
+    titles: dict[str, str] = {}
+    digests: dict[str, str] = {}
 
 
 class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
@@ -94,6 +97,14 @@ class Started(msgspec.Struct, frozen=True, tag="started"):
     slow_score: int = 0
 
 
+class Forced(NamedTuple):
+    """A time in which the faults left the cluster no way to serve. ``why`` says what they did, as a predicate."""
+
+    since: int
+    until: int
+    why: str
+
+
 class Ended(msgspec.Struct, frozen=True, tag="ended"):
     """The wait after a failure is over.
 
@@ -103,6 +114,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
         why_unsettled: why the baseline is not back, as a phrase; empty if it is.
         readmitted: the slow stores whose eviction the drill has ended. PD would have kept them evicted much longer.
         leaderless: the repaired stores that led regions in the baseline, and lead none yet.
+        why_unplayed: why the steps did not run as they are written, as a phrase; empty if they did.
     """
 
     time: int
@@ -112,6 +124,8 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
     why_unsettled: str = ""
     readmitted: list[str] = []
     leaderless: list[str] = []
+    why_unplayed: str = ""
+    forced: list[Forced] = []
 
 
 class Skipped(msgspec.Struct, frozen=True, tag="skipped"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -11,7 +12,9 @@ from quorumquake.harness.records.results import Results
 
 DRILL_CHECKER: Final = "drill"
 HARNESS_LIMIT: Final = "The harness was a limit"  # begins each remark that blames the harness
-# The failures in the order of the rows, with the words of the table.
+BASELINE: Final = "baseline"
+ROW_NAME: Final = r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}"
+# Our own rows in their order, with their titles. The rows of a user's files follow them.
 FAILURES: Final = {
     "store-dies": "A store dies",
     "store-freezes": "A store freezes",
@@ -25,6 +28,7 @@ FAILURES: Final = {
     "pd-cut-off": "PD's leader is cut off",
     "pd-disk-hangs": "The disk of PD's leader hangs",
     "rolling-restart": "All servers restart in turn",
+    "graceful-restart": "All servers hand over and restart in turn",
     "zone-lost": "A zone is lost",
     "upgrade": "All servers are upgraded",
 } | {name: disaster.title for name, disaster in DISASTERS.items()}
@@ -48,17 +52,18 @@ class Transfers(msgspec.Struct, frozen=True):
 class Down(msgspec.Struct, frozen=True):
     """The time from the start of a fault until every region with accounts served again, and went on doing so.
 
-    An outage that begins with the repair or later adds its own length. So does each outage in a failure of many steps.
+    An outage that begins with the repair or later adds its own length. So does each outage in a row with many steps.
 
     Attributes:
         state: ``none`` if no outage was seen; ``seconds.most`` is then the longest one that could have gone unseen.
             ``until-repair`` if service did not return while the fault lasted, and ``never`` if not before the row
-            ended. With ``never``, ``seconds.most`` means nothing.
+            ended. With ``never``, ``seconds.most`` means nothing. ``forced`` if the faults left the cluster no way
+            to serve, and no failover has failed apart from that.
         regions: how many regions were seen to be down at some time.
         unseen: the longest further outage that could have gone unseen, because too little was tried.
     """
 
-    state: Literal["none", "failover", "until-repair", "never"]
+    state: Literal["none", "failover", "until-repair", "never", "forced"]
     seconds: Seconds
     regions: int = 0
     unseen: float = 0.0
@@ -143,10 +148,10 @@ class Row(msgspec.Struct, frozen=True):
     """What one failure has cost. Only a ``measured`` row has figures; a figure that is None there is unknown.
 
     Attributes:
-        failure: a key of ``FAILURES``.
+        failure: its name.
         state: ``skipped`` if the cluster cannot have it; ``unknown`` if it was spoilt, unverified or interrupted.
         why: why it is not measured, as a phrase.
-        lasted: from the start of the fault until its repair.
+        lasted: from the start of the first fault until the last repair.
         lost: acknowledged transfers that the audit did not find whole.
         in_doubt: transfers without an answer.
         committed: those of ``in_doubt`` that the audit found.
@@ -154,6 +159,9 @@ class Row(msgspec.Struct, frozen=True):
         whole_again: from the repair until all replicas had caught up.
         remarks: sentences that must stand beside the figures, such as that the machine was the limit.
         aftermath: unset unless the failure is a disaster that took place. An unknown row can have it too.
+        held: the sum of the lengths of its lasting faults; None in older drills, whose rows have one fault.
+        title: the words that its scenario has for it; empty if they are those of ``FAILURES``.
+        digest: equal for rows with equal steps; empty if they are those of our own row with this name.
     """
 
     failure: str
@@ -172,6 +180,9 @@ class Row(msgspec.Struct, frozen=True):
     curve: list[Second] = []
     remarks: list[str] = []
     aftermath: Aftermath | msgspec.UnsetType = msgspec.UNSET
+    held: float | None = None
+    title: str = ""
+    digest: str = ""
 
 
 class Table(msgspec.Struct, frozen=True):
@@ -191,6 +202,11 @@ class Table(msgspec.Struct, frozen=True):
     all_regions: int = 0
     lost: Transfers | None = None
     remarks: list[str] = []
+
+
+def title_among(rows: Sequence[Row]) -> str:
+    """Return the words for a failure, given its row in each repeat."""
+    return next((row.title for row in rows if row.title), FAILURES.get(rows[0].failure, rows[0].failure))
 
 
 def table_of(results: Results) -> Table | None:

@@ -15,7 +15,8 @@ from quorumquake.checkers.drill.failure_times import FailureTimes
 from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.service import Load
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.records.drill.entries import Regions, Strain
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.drill.entries import Forced, Regions, Strain
 from tests.support.properties import examples
 
 FAULT, REPAIR, END, DEADLINE = 10, 50, 70, 3
@@ -207,3 +208,38 @@ def test_the_limits_of_the_test_itself_are_named(made, strain, words):
     strains = [Strain(ns(time), *(strain if FAULT < time <= 30 else (0, 1))) for time in range(0, END, 2)]
     found = Load(columns(made()), 20).limits(ns(FAULT), ns(30), strains)
     assert [word in remark for word, remark in zip(words, found, strict=True)] == [True] * len(words)
+
+
+def with_steps(outages, faults, forced=()):
+    """Measure a row. ``faults`` and ``forced`` have the begin and the end of each."""
+    injected = tuple(
+        InjectedFault("kill", ns(start), ns(end), True, True, [], {}, {}, True, removal_ns=ns(end))
+        for start, end in faults
+    )
+    start, repair = faults[0][0], max(end for _, end in faults)
+    spans = tuple(Forced(ns(since), ns(until), "left PD no majority") for since, until in forced)
+    bounds = map(ns, (start, start, repair, repair, END, END + DEADLINE))
+    times = FailureTimes(*bounds, has_steps=len(faults) > 1, faults=injected, forced=spans)
+    made = columns(payments(*((EVERY, *outage) for outage in outages)))
+    return measure_down(regions_of(made, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
+
+
+@pytest.mark.parametrize(
+    ("outages", "faults", "forced", "state"),
+    [
+        ([(10, 15), (40, 48)], [(10, 32), (40, 62)], [], "failover"),
+        ([(10, 33), (40, 48)], [(10, 32), (40, 62)], [], "until-repair"),  # the second hides nothing
+        ([(10, 16), (30, 36)], [(10, 15), (30, 35)], [], "failover"),  # too brief for an election
+        ([(10, 51)], [(10, 50)], [(10, 50)], "forced"),
+        ([(10, 15), (30, 51)], [(10, 50), (30, 50)], [(30, 50)], "forced"),
+        ([(10, 15), (30, 51)], [(10, 29), (30, 50)], [(30, 38)], "forced"),  # the first store lagged until 38 s
+        ([(10, 51)], [(10, 50), (12, 15)], [(12, 15)], "until-repair"),  # the majority was back for long
+        ([(10, 33), (40, 61)], [(10, 32), (40, 60)], [(40, 60)], "until-repair"),
+        ([(10, 15)], [(10, 32), (40, 62)], [(40, 41)], "failover"),
+    ],
+)
+def test_the_outages_of_many_faults_add_up_and_a_forced_one_blames_nobody(outages, faults, forced, state):
+    found = with_steps(outages, faults, forced)
+    assert_down(found, state, sum(end - begin for begin, end in outages), within=2)
+    assert len(found.outages) == len(outages)
+    assert state != "forced" or "left PD no majority" in remarks_on(found)[0]

@@ -4,9 +4,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.checkers.drill import failure_times
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.harness.core.op import OK
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.drill.row_files import own_row
+from quorumquake.harness.history.faults import read_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Event, Regions, Skipped, Started
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Table, Transfers, table_of
@@ -130,7 +133,13 @@ REAL = {
         ("disk-hangs", 7, 1, []),
     ],
 )
-def test_a_setting_is_named_only_if_the_wait_and_the_event_fit(drill, entries, *, failure, moves_s, evicts_s, named):
+def test_a_setting_is_named_only_if_the_wait_and_the_event_fit(
+    drill, entries, monkeypatch, *, failure, moves_s, evicts_s, named
+):
+    kind = own_row(failure).faults[0].kind
+    monkeypatch.setattr(
+        failure_times, "read_faults", lambda *given: [replace(fault, kind=kind) for fault in read_faults(*given)]
+    )
     began, (node,) = start_of(drill.history, "start-disk-latency"), table_of(drill.results).rows[1].nodes
 
     def between_looks(seconds):

@@ -34,6 +34,7 @@ def cases(file):
         (["--only", "store-die"], "store-dies"),
         (["--only", "none"], "only"),
         (["--limit", "recovery < 3s"], "recovery"),
+        (["--limit", "kill: down < 3s"], "limit .* 'kill'"),
         (["--repeat", "0"], "--repeat"),
         (["--tick-ms", "500"], "--cluster docker"),
         (["--dry-run", "--junit", "junit.xml"], "--junit"),

@@ -9,12 +9,14 @@ from quorumquake.cluster.tikv_in_docker import abilities
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.drill.failures import TABLE, duration_ns
+from quorumquake.harness.drill.failures import default_rows, scaled
+from quorumquake.harness.drill.row_files import OWN_ROWS, own_row
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.nemesis.situation import Topology
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "topology.yaml"
 DOCKER = {"cluster": "docker", "client": "client-go"}
@@ -55,11 +57,17 @@ def hosts_file(tmp_path, pds=3, stores=3):
 def test_the_default_drill_on_nine_stores_takes_at_most_half_an_hour(monkeypatch):
     with_disks(monkeypatch, "")
     plan = planned(topology=str(EXAMPLE), kv=9, **DOCKER)
-    assert list(reasons(plan)) == [name for name in FAILURES if name not in ("upgrade", *DISASTERS)]
+    assert list(reasons(plan)) == [name for name in FAILURES if name in default_rows()]
     assert not any(reasons(plan)[name] for name in ("disk-full", "disk-hangs", "zone-lost", "rolling-restart"))
     assert 15 * 60 < plan.spec.time_limit_s < 25 * 60  # some waits may take longer
     assert (plan.spec.extends, plan.spec.docker.tick_ms) == (False, None)
     assert all(name in plan.schedule.describe() for name in reasons(plan))
+
+
+def test_each_of_our_rows_is_a_file_with_the_title_of_stored_drills():
+    titles = {name: title for name, title in FAILURES.items() if name not in ("upgrade", *DISASTERS)}
+    assert {name: own_row(name).title for name in OWN_ROWS} == titles
+    assert OWN_ROWS.keys() - default_rows() == {"graceful-restart"}
 
 
 def test_rows_that_cannot_run_say_why(monkeypatch):
@@ -81,7 +89,9 @@ def test_an_upgrade_is_the_last_row_and_needs_no_time_limit():
 
 
 def test_slow_timers_prolong_a_failure_but_quick_ones_do_not_shorten_it():
-    quick, usual, slow = (duration_ns(TABLE["store-dies"], Timers(ms), None) for ms in (10_000, 20_000, 60_000))
+    plan = planned(drill="store-dies")
+    [row], topology = plan.schedule.drill.rows, Topology.of(plan.cluster.nodes, (), ())
+    quick, usual, slow = (scaled(row, topology, Timers(ms), None)[0].duration for ms in (10_000, 20_000, 60_000))
     assert quick == usual
     assert slow > 2 * 60 * SECOND
 

@@ -76,7 +76,7 @@ def test_each_repeat_must_keep_a_limit():
 
 @pytest.mark.parametrize(
     "text",
-    ["", "down > 3s", "p99 < 2s", "kill: down < 3s", "slow < 200", "failed < 0.05", "failed < 101%", "lost < 0",
+    ["", "down > 3s", "p99 < 2s", "slow < 200", "failed < 0.05", "failed < 101%", "lost < 0",
      "lost < 1s", "down < 1.2.3s", "down < 0s", "down < 3s, lost < 1"],
 )  # fmt: skip
 def test_a_wrong_limit_is_refused(text):

@@ -13,7 +13,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.drill.compare import comparison_of
-from quorumquake.harness.drill.failures import TABLE
+from quorumquake.harness.drill.failures import default_rows
 from quorumquake.harness.drill.parts import joined
 from quorumquake.harness.drill.result import with_repeats
 from quorumquake.harness.history.columns import PlainEncoder
@@ -38,6 +38,9 @@ HOSTILE = '"><img src=x onerror=alert(1)>\x1b[2J\n'
 @pytest.fixture(autouse=True)
 def _without_figures(monkeypatch):
     monkeypatch.setenv(plots.NO_FIGURES, "1")
+
+
+ROWS = [*default_rows(), "upgrade"]
 
 
 def cells(screen: str, name: str, below: int = 0) -> list[str]:
@@ -91,7 +94,7 @@ def test_the_screen_has_every_state_of_a_row():
     limit = LimitOutcome("down < 30s", "down", "broken", "disk-hangs had 32 s")
     screen = drill_screen(result([every_state()], ExitCode.ANOMALY, limits=[limit]))
     assert max(map(len, screen.splitlines())) <= 80
-    assert all(cells(screen, name) for name in TABLE)
+    assert all(cells(screen, name) for name in ROWS)
     assert cells(screen, "baseline") == ["0 %", "11 ms"]
     assert cells(screen, "store-cut-off")[:3] == ["3 (1,234)", "12 (5)", "13 s"]
     assert cells(screen, "slow-network")[2] == "none"
@@ -111,7 +114,7 @@ def test_the_longest_name_and_wide_figures_fit_80_columns():
 
 
 def test_a_sound_drill_fits_one_screen():
-    screen = drill_screen(result([table(*(row(name, failover(11)) for name in TABLE))]))
+    screen = drill_screen(result([table(*(row(name, failover(11)) for name in ROWS))]))
     assert len(screen.splitlines()) <= 24
 
 
@@ -126,7 +129,7 @@ def test_repeats_have_a_median_and_a_range_but_no_median_hides_a_loss_or_a_missi
 
 
 def test_remarks_that_differ_only_in_their_numbers_are_shown_once():
-    runs = [table(*(row(name, remarks=[f"Busy for 9{run}% of the time."]) for name in TABLE)) for run in range(8)]
+    runs = [table(*(row(name, remarks=[f"Busy for 9{run}% of the time."]) for name in ROWS)) for run in range(8)]
     drill = result(runs)
     assert drill_screen(drill).count("Busy for") == 1
     assert re.findall(r"<li>(Busy.*?)</li>", render_drill(drill)) == [
