@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from quorumquake.cluster.api import CLIENTS, SILENCE
 from quorumquake.cluster.api.drill import PD_GROUP, Watch
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND, Clock
@@ -14,7 +15,7 @@ from quorumquake.harness.drill.failures import STOP_WRITES, plain_kind
 from quorumquake.harness.records.drill.entries import Forced
 from quorumquake.nemesis.active_faults import ActiveFault, has_majority
 from quorumquake.nemesis.client import NemesisClient
-from quorumquake.nemesis.effects import Effect, Unreachable
+from quorumquake.nemesis.effects import Effect, Impaired
 
 _POLL_NS: Final = 100 * MILLISECOND
 _CATCH_UP_NS: Final = 250 * MILLISECOND
@@ -109,4 +110,6 @@ def _stops_replication(fault: ActiveFault) -> bool:
 
 
 def _cut_from_clients(effect: Effect) -> Sequence[str]:
-    return effect.nodes if isinstance(effect, Unreachable) else ()
+    if not isinstance(effect, Impaired) or effect.how != SILENCE:
+        return ()
+    return [node for link in effect.cut.links if CLIENTS in link for node in link]
