@@ -164,7 +164,7 @@ def prepare_links(plan: FaultParams, cluster: Cluster, how: Degradation | None) 
         if facilities_of(cluster).service:
             raise EnvironmentFailure(f"a fault on the links of the clients: {WHY_UNLISTED[CUT_OFF_CLIENTS]}")
         if how and how.loss_ppm:
-            raise EnvironmentFailure("the clients' proxy cannot lose packets: without to, a node's loss hits them too")
+            _require(cluster, "loss", "loss_ppm on the links of the clients")
     if how and any(CLIENTS not in link for link in links):
         needs = {
             "loss_ppm": ("loss", how.loss_ppm),

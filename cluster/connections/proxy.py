@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import socket
 import time
 from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+from quorumquake.cluster.connections.packet_loss import lose_packets
 from quorumquake.cluster.connections.tunnels import open_connection
 
 Address = tuple[str, int]
@@ -64,19 +66,39 @@ class RouteLink(Direction):
     Attributes:
         latency_s: how long the data is under way. Unlike ``delay_s``, it does not hold up the data behind it.
         kbit: the most kilobits a second; 0 for no limit.
+        loss_ppm: how many of a million packets are lost.
+        receivers: the proxy's sockets at which the data of this link arrives.
         passed: the bytes that have passed since the last ``change``.
         fastest_s: the shortest time that one of them was under way.
     """
 
     def __init__(self) -> None:
         super().__init__()
+        self.receivers: set[socket.socket] = set()
+        self.loss_ppm = 0
         self.change(is_cut=False)
 
-    def change(self, *, is_cut: bool, latency_s: float = 0.0, kbit: int = 0) -> None:
+    @contextlib.contextmanager
+    def receiving(self, connection: asyncio.StreamWriter) -> Iterator[None]:
+        """Let the loss of this link act on what arrives over a connection."""
+        receiver = connection.get_extra_info("socket")
+        self.receivers.add(receiver)
+        if self.loss_ppm:
+            lose_packets(receiver, self.loss_ppm)
+        try:
+            yield
+        finally:
+            self.receivers.discard(receiver)
+
+    def change(self, *, is_cut: bool, latency_s: float = 0.0, kbit: int = 0, loss_ppm: int = 0) -> None:
         """Set the state of the link, and begin to count anew."""
         (self.hold if is_cut else self.release)()
         self.latency_s = latency_s
         self.kbit = kbit
+        if loss_ppm != self.loss_ppm:
+            for receiver in self.receivers:
+                lose_packets(receiver, loss_ppm)
+        self.loss_ppm = loss_ppm
         self.passed = 0
         self.fastest_s = math.inf
         self._changed_at = self._free_at = time.monotonic()
@@ -217,10 +239,11 @@ class Proxy:
         if route.carries_commits:
             self._servers[client] = server
         try:
-            await asyncio.gather(
-                route.forward(requests, server, route.requests, self.requests),
-                route.forward(replies, client, route.replies, self.replies),
-            )
+            with route.requests.receiving(client), route.replies.receiving(server):
+                await asyncio.gather(
+                    route.forward(requests, server, route.requests, self.requests),
+                    route.forward(replies, client, route.replies, self.replies),
+                )
         finally:
             route.connections -= 1
             self._servers.pop(client, None)

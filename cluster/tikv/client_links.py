@@ -21,6 +21,7 @@ from quorumquake.cluster.api import (
     Evidence,
     LinkFaults,
 )
+from quorumquake.cluster.connections.packet_loss import dropped_packets, has_filter
 from quorumquake.cluster.connections.proxy import Proxy, RouteLink
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
@@ -61,7 +62,7 @@ def driver_capabilities(client: Library) -> dict[str, Capability]:
 
 
 class ClientLinks:
-    """Cuts, delays and throttles the links of the harness's clients, by a proxy; see ``cluster.api.faults.Links``.
+    """Cuts and degrades the links of the harness's clients, by a proxy; see ``cluster.api.faults.Links``.
 
     Attributes:
         proxy: None if the clients connect directly.
@@ -108,7 +109,8 @@ class ClientLinks:
         """Add a degradation to links of the clients, or remove it. ``SILENCE`` holds their data until its end.
 
         The evidence has the clients' ``connections`` to the nodes. For a cut it has the ``held_bytes``: at the start
-        those so far, at the end all. Otherwise it has the ``passed_bytes``, and ``fastest_ns`` of these.
+        those so far, at the end all. Otherwise it has the ``passed_bytes``, and ``fastest_ns`` of these. For a loss,
+        it has the packets that were ``dropped``.
 
         Raises:
             EnvironmentFailure: no client has a connection to the nodes, so the fault would have no effect.
@@ -126,12 +128,17 @@ class ClientLinks:
         held = sum(link.waiting for link in links.values())
         for name, link in links.items():
             worst = self._faults.of(name)
-            link.change(is_cut=bool(worst.loss_ppm), latency_s=worst.delay_ns / SECOND, kbit=worst.kbit)
-        uncut = [link for name, link in links.items() if not self._faults.of(name).loss_ppm]
-        if how == SILENCE:
+            is_cut = worst.loss_ppm == SILENCE.loss_ppm
+            loss_ppm = 0 if is_cut else worst.loss_ppm
+            link.change(is_cut=is_cut, latency_s=worst.delay_ns / SECOND, kbit=worst.kbit, loss_ppm=loss_ppm)
+        uncut = [link for name, link in links.items() if self._faults.of(name).loss_ppm < SILENCE.loss_ppm]
+        if how.loss_ppm == SILENCE.loss_ppm:
             evidence = await _verify_hold(list(links.values())) if on else await _verify_release(uncut, held)
         else:
             evidence = await _verify_latency(uncut, how.delay_ns / SECOND if on else 0.0)
+            if how.loss_ppm:
+                loss = await _verify_loss(uncut, on=on)
+                evidence = Evidence(evidence.verified and loss.verified, evidence.measured | loss.measured)
         connections = sum(route.connections for route in routes.values())
         if on and not connections:
             raise EnvironmentFailure(f"no client is connected to {', '.join(dict.fromkeys(nodes.values()))}")
@@ -146,6 +153,20 @@ async def _verify_hold(links: Sequence[RouteLink]) -> Evidence:
 async def _verify_release(links: Sequence[RouteLink], held: int) -> Evidence:
     is_free = await until_true(lambda: not any(link.waiting for link in links), RELEASE_S, POLL_S)
     return Evidence(is_free, {"held_bytes": held})
+
+
+async def _verify_loss(links: Sequence[RouteLink], *, on: bool) -> Evidence:
+    """Wait for a lost packet; verified if just the sockets of lossy links have a filter, since few may be lost."""
+
+    def count() -> int:
+        return sum(dropped_packets(receiver) for link in links for receiver in link.receivers)
+
+    before = count() if on else 0
+    if on:
+        await until_true(lambda: count() > before, TRAFFIC_S, POLL_S)
+    sockets = [(receiver, link) for link in links for receiver in link.receivers if receiver.fileno() >= 0]
+    verified = all(has_filter(receiver) == bool(link.loss_ppm) for receiver, link in sockets)
+    return Evidence(verified, {"dropped": max(0, count() - before)})
 
 
 async def _verify_latency(links: Sequence[RouteLink], least_s: float) -> Evidence:

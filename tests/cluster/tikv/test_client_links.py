@@ -10,6 +10,7 @@ from typing import Any, cast
 import pytest
 
 from quorumquake.cluster.api import CLIENTS, CUT_CONNECTIONS, SILENCE, Capability, CombinedFaults, Cut, Degradation
+from quorumquake.cluster.connections.packet_loss import dropped_packets, has_filter
 from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.tikv import client_links
 from quorumquake.cluster.tikv.client_links import ClientLinks
@@ -82,6 +83,28 @@ def test_one_direction_is_cut_late_or_narrow_and_the_other_is_not(monkeypatch):
             assert time.monotonic() - began >= route.replies.fastest_s >= 0.03
             assert (route.requests.latency_s, route.requests.kbit) == (0, 0)
             assert (await links.degrade_clients(replies, how, on=False)).verified
+
+    with_links(work)
+
+
+@pytest.mark.long
+def test_packets_are_lost_in_one_direction_and_tcp_repeats_them(monkeypatch):
+    monkeypatch.setattr(client_links, "TRAFFIC_S", 0)
+    fault = (Cut.one_way([CLIENTS], ["kv1"]), Degradation(loss_ppm=200_000))
+
+    async def work(links, ask):
+        route = links.proxy.routes["kv1"]
+        reader, writer = await asyncio.open_connection("127.0.0.1", int(links.routes[0].rpartition(":")[2]))
+        await (await ask("kv1"))
+        assert (await links.degrade_clients(*fault, on=True)).verified
+        while not any(map(dropped_packets, route.requests.receivers)):
+            writer.write(b"word")
+            assert await reader.readexactly(4) == b"word"
+        assert not any(map(has_filter, route.replies.receivers))
+        ended = await links.degrade_clients(*fault, on=False)
+        assert (ended.verified, ended.measured["dropped"] > 0) == (True, True)
+        assert not any(map(has_filter, route.requests.receivers))
+        writer.close()
 
     with_links(work)
 
