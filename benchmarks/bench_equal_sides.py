@@ -1,48 +1,52 @@
 """How often `drill --versus` calls one of two equal simulated clusters better or worse. The goal is at most 5 of 100.
 
-    python benchmarks/bench_equal_sides.py [COMPARISONS [OPTION...]]        (default: 100; the options are for `drill`)
+    python benchmarks/bench_equal_sides.py [COMPARISONS [COLUMN...]]      (default: 100; the columns are for --judge)
 
-No two runs have the same seed. A short failure and few payments keep the runs cheap.
+It plans, runs and compares with the command's own functions and default repeats, but keeps its worker processes. No two
+runs have the same seed. Quick elections, a short failure and few payments keep the runs cheap.
 """
 
-import contextlib
-import io
-import json
 import os
 import sys
 import tempfile
+import time
 from collections import Counter
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
-from quorumquake.harness.cli.parser import invoke
+from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.config.command_options import MOST_REPEATS
 from quorumquake.harness.drill.rank_test import RISK
+from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 
-EQUAL_SIDES = ("--versus", "tikv.raftstore.raft-election-timeout-ticks=10")  # the default
-CHEAP = ("--only", "store-dies", "--failure-time", "10s", "--payments", "10")
-
-
-def compare(number: int, options: list[str]) -> list[str]:
-    """Run the command once, and return the judgement of each figure."""
-    seed = str(1 + number * 2 * MOST_REPEATS)
-    printed, said = io.StringIO(), io.StringIO()
-    with tempfile.TemporaryDirectory() as out, contextlib.redirect_stdout(printed), contextlib.redirect_stderr(said):
-        invoke(["drill", *EQUAL_SIDES, *CHEAP, *options, "--seed", seed, "--out", out, "--format", "json"])
-    comparison = json.loads(printed.getvalue())
-    if "too few" in said.getvalue() or comparison["a"]["code"] or comparison["b"]["code"]:
-        sys.exit(f"the comparison with seed {seed} proves nothing: {said.getvalue()}{comparison['headline']}")
-    return [figure["judgement"] for row in comparison["rows"] for figure in row["columns"].values()]
+SETTINGS = ("tikv.raftstore.raft-election-timeout-ticks=5", "tikv.raftstore.raft-store-max-leader-lease=4s")
+OPTIONS = {"only": ("store-dies",), "set": SETTINGS, "versus": SETTINGS, "failure-time": 15.0, "payments": 5}
 
 
-def main(comparisons: int, options: list[str]) -> bool:
+def compare(number: int, judged: list[str]) -> tuple[list[str], float]:
+    """Return the judgement of each figure in one comparison, and its CPU seconds."""
+    started = time.process_time()
+    with tempfile.TemporaryDirectory() as out:
+        sides = plan_sides(OPTIONS | {"judge": judged, "seed": 1 + number * 2 * MOST_REPEATS, "out": out}, [])
+        for side in sides:
+            side.open_folder()
+        outcomes = {name: RunTrial(spec)() for side in sides for name, spec in side.specs.items()}
+        comparison = list(conclude_drills(sides, outcomes).values())[-1].comparison
+    if comparison.a.code or comparison.b.code:
+        raise RuntimeError(f"comparison {number} proves nothing: {comparison.a.headline}; {comparison.b.headline}")
+    judgements = [figure.judgement for row in comparison.rows for figure in row.columns.values()]
+    return judgements, time.process_time() - started
+
+
+def main(comparisons: int, judged: list[str]) -> bool:
     os.environ["QUORUMQUAKE_NO_FIGURES"] = "1"
-    figures = Counter()
-    wrong = 0
-    for number in range(comparisons):
-        judgements = compare(number, options)
-        figures.update(judgements)
-        wrong += "better" in judgements or "worse" in judgements
-        cpu_s = sum(os.times()[:4])
-        print(f"{wrong} of {number + 1} better or worse, {cpu_s:.0f} s of CPU; figures: {dict(figures)}", flush=True)
+    figures, wrong, cpu_s = Counter(), 0, 0.0
+    with ProcessPoolExecutor() as pool:
+        for done, (judgements, took_s) in enumerate(pool.map(partial(compare, judged=judged), range(comparisons)), 1):
+            figures.update(judgements)
+            wrong += "better" in judgements or "worse" in judgements
+            cpu_s += took_s
+            print(f"{wrong} of {done} better or worse, {cpu_s:.0f} s of CPU; figures: {dict(figures)}", flush=True)
     return wrong > RISK * comparisons
 
 

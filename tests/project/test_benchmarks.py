@@ -14,7 +14,7 @@ NEEDS_A_CLUSTER = {"bench_client_go", "bench_deep_run", "bench_driver", "bench_s
 SMALL = {
     "bench_check": ["200"],
     "bench_cycles": ["200"],
-    "bench_equal_sides": ["1", "--judge", "down"],
+    "bench_equal_sides": ["1", "down"],
     "bench_feed": ["8000"],
     "bench_incidents": ["1", "1", "conflict-with-itself"],
     "bench_long_run": ["400"],
