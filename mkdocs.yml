@@ -107,6 +107,7 @@ nav:
       - reference/stalls-after-faults.md
       - reference/drill.md
       - reference/rows.md
+      - reference/comparing-drills.md
       - reference/disasters.md
       - reference/storms.md
       - reference/backups.md

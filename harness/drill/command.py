@@ -151,6 +151,8 @@ def _run_in_turn(sides: Sequence[PlannedDrill]) -> dict[str, RunOutcome]:
 
 def _why_no_further_run(outcome: RunOutcome, *, has_new_servers: bool) -> str:
     """Return why the drill must stop after a run; empty if it may go on."""
+    if outcome.code == ExitCode.USAGE:
+        return "the servers refuse these options"
     table = table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.folder else None
     if table and table.baseline and why_no_baseline(table.baseline.due, table.baseline.failed, table.payments):
         return "the cluster does not keep this rate of payments even without a fault"

@@ -2,16 +2,19 @@
 
 import json
 import xml.etree.ElementTree as ET
+from contextlib import nullcontext
 
 import pytest
 
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.drill import command
 from quorumquake.harness.drill.command import _alternating
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.harness.gate.command import _drills, _rounds, read_gate
+from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.campaigns.ci_output import junit
 from quorumquake.reports.campaigns.many_runs import outcomes_headline
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -111,6 +114,22 @@ def test_the_worst_of_both_sides_and_their_comparison_decides(concluded, case, c
     assert is_worse == ("worse" in words)
 
 
+def test_no_run_follows_a_setting_that_only_a_started_server_refuses(tmp_path, monkeypatch):
+    def run_trials(trials, *_):
+        begun.extend(trials)
+        return {name: RunOutcome(ExitCode.USAGE if ", B" in name else ExitCode.VALID, "", "", "") for name in trials}
+
+    begun = []
+    monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
+    monkeypatch.setattr(command, "run_trials", run_trials)
+    with without_engine(lambda _: None):
+        planned = sides(cluster="docker", client="client-go", out=str(tmp_path))
+    for side in planned:
+        side.open_folder()
+    command._run_in_turn(planned)
+    assert begun == ["drill, A, seed 1", "drill, B, seed 7"]
+
+
 def test_a_gate_has_both_sides_in_each_repetition(tmp_path):
     (tmp_path / "gate.toml").write_text(f"""
         options = {{ cluster = "sim" }}
@@ -122,7 +141,7 @@ def test_a_gate_has_both_sides_in_each_repetition(tmp_path):
 
 @pytest.mark.long
 def test_a_quicker_election_is_better_and_compare_says_the_same(tmp_path):
-    words = ("--only", "store-dies", "--failure-time", "15s", "--payments", "10", "--judge", "down", "--seed", 1)
+    words = ("--only", "store-dies", "--failure-time", "10s", "--payments", "5", "--judge", "down", "--seed", 1)
     settings = ("--versus", f"{TICKS}=3", "--versus", "tikv.raftstore.raft-store-max-leader-lease=2s")
     done = quorumquake("drill", *words, *settings, "--junit", "junit.xml", cwd=tmp_path)
     assert (done.returncode, done.stdout[:11]) == (ExitCode.VALID, "B is better"), done.stdout + done.stderr
