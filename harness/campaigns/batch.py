@@ -18,6 +18,7 @@ from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, T
 from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.output_kinds import MARKDOWN_MARK
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
@@ -27,9 +28,11 @@ from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.campaigns.ci_output import annotate_github, junit
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.drill.comparison import comparison_text
+from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show
 from quorumquake.reports.words.verdicts import tested_cluster
@@ -154,9 +157,13 @@ def _repetition(spec: RunSpec, number: int) -> RunSpec:
 
 
 def tested_words(specs: Sequence[RunSpec]) -> str:
-    """Name the workloads of runs on one cluster, that cluster and its images: ``bank on a simulated cluster``."""
+    """Name the workloads of runs on one cluster, that cluster and its images: ``bank on a simulated cluster``.
+
+    The name that the user gave the runs follows the workloads.
+    """
     workloads = listed(list(dict.fromkeys(spec.workload for spec in specs)))
-    return " on ".join(filter(None, (workloads, cluster_words(specs))))
+    name = specs[0].name and f' ("{specs[0].name}")'
+    return " on ".join(filter(None, (workloads + name, cluster_words(specs))))
 
 
 def cluster_words(specs: Sequence[RunSpec]) -> str:
@@ -173,17 +180,17 @@ def publish(
     output: DetailedOutput,
     junit_file: Path | None,
     tested: str = "",
-    limits: Mapping[str, str] | None = None,
+    limits: Sequence[LimitOutcome] = (),
     *,
+    markdown_file: Path | None = None,
     index: Path | None = None,
 ) -> ExitCode:
     """Print the results of many runs, write them for CI systems, and return the exit code of the worst run.
 
-    ``tested`` and ``limits`` are as for ``write_for_ci``, and ``index`` is as for ``runs_screen``.
+    The files, ``tested`` and ``limits`` are as for ``write_for_ci``, and ``index`` is as for ``runs_screen``.
     """
-    code = write_for_ci(
-        outcomes, junit_file, worst_code([outcome.code for outcome in outcomes.values()]), tested, limits
-    )
+    code = worst_code([outcome.code for outcome in outcomes.values()])
+    code = write_for_ci(outcomes, junit_file, code, tested, limits, markdown_file=markdown_file)
     if output.format == "json":
         entries = [
             {"name": name, **msgspec.to_builtins(outcome), "tested": tested} for name, outcome in outcomes.items()
@@ -195,7 +202,11 @@ def publish(
                 show(f"{name}:\n{drill_screen(outcome.drill)}\n")
             if outcome.comparison:
                 show(f"{name}:\n{comparison_text(outcome.comparison)}\n")
-        show(runs_text(outcomes, code, tested) if output.details else runs_screen(outcomes, code, tested, index))
+        show(
+            runs_text(outcomes, code, tested, limits)
+            if output.details
+            else runs_screen(outcomes, code, tested, index, limits)
+        )
     return code
 
 
@@ -204,14 +215,19 @@ def write_for_ci(
     junit_file: Path | None,
     code: ExitCode,
     tested: str = "",
-    limits: Mapping[str, str] | None = None,
+    limits: Sequence[LimitOutcome] = (),
+    *,
+    markdown_file: Path | None = None,
 ) -> ExitCode:
-    """Write outcomes as JUnit XML if a file is given, and as annotations in a job of GitHub Actions.
+    """Write outcomes as JUnit XML and as Markdown if files are given, and as annotations in a job of GitHub Actions.
 
-    ``tested`` names the cluster and its release. ``limits`` has the worst figure for each limit of a gate.
+    ``tested`` names the cluster and its release. ``limits`` are those of a gate on its ordinary runs.
 
     Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
     """
     if junit_file is not None:
         code = try_writing(lambda: write_whole(junit_file, junit(outcomes, tested)), code)
+    if markdown_file is not None:
+        text = f"{MARKDOWN_MARK}\n\n{markdown_summary(outcomes, tested, limits)}"
+        code = try_writing(lambda: write_whole(markdown_file, text.encode()), code)
     return try_writing(lambda: annotate_github(outcomes, tested, limits), code)

@@ -8,6 +8,8 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -61,6 +63,7 @@ from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
 from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, shared_options
 from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.stored.spec import spec_content
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.campaigns.trial import verdict_of
@@ -69,6 +72,7 @@ from quorumquake.reports.index.page import find_runs, folders_with, has_rows, wr
 from quorumquake.reports.run.html import write_epoch_report, write_file_report
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.pace import paced_say
+from quorumquake.reports.words.run_facts import label_words
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
 
 _DRILLS: Final = "drill.folder"
@@ -185,11 +189,12 @@ def _shared_with_scenario(path: Path, typed: Mapping[str, Any], file: Mapping[st
 
 
 def _read_aloud(path: Path, typed: Mapping[str, Any]) -> Scenario:
-    """Read a scenario, and print its notes."""
+    """Read a scenario, and print its notes. Its title or its file names a run without a name."""
     scenario = read_scenario(path, typed)
     for note in scenario.notes:
         say(note)
-    return scenario
+    name = scenario.spec.name or scenario.title or path.name
+    return msgspec.structs.replace(scenario, spec=dataclasses.replace(scenario.spec, name=name))
 
 
 def _refuse_together(typed: Mapping[str, Any], **given: Any) -> None:
@@ -412,6 +417,8 @@ def list_(what: str, typed: dict[str, Any]) -> ExitCode:
         width = max((len(name) for name in table), default=0)
         for name, text in table.items():
             show(f"  {name:<{width}}  {text}")
+            if title == "runs" and (label := label_words(spec_content(RunFolder(Path(name))))):
+                show(f"    {label}")
     return ExitCode.VALID
 
 

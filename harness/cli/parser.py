@@ -62,13 +62,14 @@ from quorumquake.harness.config.options import (
     KEPT_DATA,
     KNOWN,
     KUBERNETES,
+    LABELS,
     OUT,
     OUTPUT,
     RUN,
     SERVERS,
     TRACES,
 )
-from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, JUNIT, SCENARIO, SOAK_TALLY
+from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, JUNIT, MARKDOWN, SCENARIO, SOAK_TALLY
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
@@ -88,6 +89,9 @@ _REAL_CLUSTER: Final = {
 }
 _REPEATS: Final = whole_number(1, 10_000)
 _JUNIT = output_file_option("--junit", JUNIT, "Write the outcomes as JUnit XML.", Group.OUTPUT)
+_MARKDOWN = output_file_option(
+    "--markdown", MARKDOWN, "Write the summary as Markdown, such as for a comment on a pull request.", Group.OUTPUT
+)
 
 
 def _show_version(context: click.Context, parameter: click.Parameter, value: bool) -> None:
@@ -269,6 +273,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     HOSTS,
     KNOWN,
     OUT,
+    LABELS,
     KEPT_DATA,
     TRACES,
     JOBS,
@@ -277,6 +282,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 @CONFIG
 @dry_run_option("Print the runs with their faults, and stop.")
 @_JUNIT
+@_MARKDOWN
 def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) -> ExitCode:
     """Run everything that a release must pass.
 
@@ -306,8 +312,9 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
 )
 @dry_run_option("Print the failures and stop.")
 @_JUNIT
+@_MARKDOWN
 def drill(
-    typed: dict[str, Any], limit: tuple[str, ...], scenario: tuple[Path, ...], dry_run: bool, junit: Path | None
+    typed: dict[str, Any], limit: tuple[str, ...], scenario: tuple[Path, ...], junit: Path | None, **given: Any
 ) -> ExitCode:
     """Measure what each failure costs in money and seconds.
 
@@ -317,8 +324,8 @@ def drill(
     broken limit, and 3 if a row or a limit is unknown, or a named row did not run. With --versus, it is also 1 if
     side B is worse, and 3 if a figure needs more repeats.
     """
-    options = with_images(typed, dry_run=dry_run) | {"scenario": scenario}
-    return load("drill.command").drill(options, limit, junit, dry_run=dry_run)
+    options = with_images(typed, dry_run=given["dry_run"]) | {"scenario": scenario}
+    return load("drill.command").drill(options, limit, junit, **given)
 
 
 @cli.command("past-bugs")

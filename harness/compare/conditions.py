@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, LABELS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.text import duration, listed, printable
@@ -17,7 +17,7 @@ from quorumquake.harness.stored.spec import read_description
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(
     {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
-    | {"debug-info", *KEPT_DATA}
+    | {"debug-info", *KEPT_DATA, *LABELS}
 )
 TESTS: Final = frozenset({"nemesis", "workload-opt"})  # runs that differ in these options are different tests
 _SHOWN: Final = 3  # the most differences that a note lists for each side

@@ -33,7 +33,7 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
-from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, HOSTS, KUBERNETES, RUN, SERVERS, Output
+from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, HOSTS, KUBERNETES, LABELS, RUN, SERVERS, Output
 
 MOST_REPEATS: Final = 100  # of a drill
 GUARDS: Final = {"raw-cluster": RUN["raw-cluster"]}
@@ -228,6 +228,7 @@ SHAPING_A_DRILL: Final = (
 OF_DRILLS_RUNS: Final = (
     SHAPING_A_DRILL
     | {name: RUN[name] for name in ("seed", "known", "only-new", "client-anomalies", "out", "no-keep-data")}
+    | LABELS
     | GUARDS
     | ADVISORY
     | ACCESS

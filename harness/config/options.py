@@ -350,6 +350,8 @@ class RunOptions:
         {}, PAIRS, "Set an option of the workload; may be repeated.", name="workload-opt"
     )
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
+    name: str = output_option("", text("NAME"), "Name for lists and reports. [default: a scenario's title]", off="")
+    note: str = output_option("", text("TEXT"), "Note for lists and reports, such as what you are trying.", off="")
     no_keep_data: bool = output_option(
         False, FLAG, "Do not keep the servers' data in the folder of an invalid run.", needs=DOCKER, off=False
     )
@@ -491,7 +493,7 @@ class RunSpec(RunOptions):
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
-        omitted = {"out", "no-keep-data", "debug-info"}
+        omitted = {"out", "no-keep-data", "debug-info", *LABELS}
         omitted |= {limit.name} if self.drill else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
@@ -525,6 +527,7 @@ SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
 ADVISORY: Final = {name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL}
 OUT: Final = {"out": RUN["out"]}
+LABELS: Final = {name: RUN[name] for name in ("name", "note")}  # they change nothing in a run
 KEPT_DATA: Final = {"no-keep-data": RUN["no-keep-data"]}
 CREDENTIALS: Final = {name: RUN[name] for name in ("target", "mapping", "workload-opt")}  # a run stores only a part
 TRACES: Final = {"trace-url": RUN["trace-url"]}

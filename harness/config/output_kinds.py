@@ -36,6 +36,8 @@ class OutputKind(NamedTuple):
 _OUR_PAGE: Final = rb'(?s)\A.{0,1000}<meta name="generator" content="quorumquake">'
 
 JUNIT: Final = OutputKind("a JUnit file of quorumquake", rb'\A<\?xml [^>]*>\s*<testsuite name="quorumquake"')
+MARKDOWN_MARK: Final = "<!-- quorumquake summary -->"  # a bot can find its earlier comment by it
+MARKDOWN: Final = OutputKind("a summary of quorumquake", rb"\A" + MARKDOWN_MARK.encode())
 SCENARIO: Final = OutputKind("a scenario", rb"(?m)^[ \t]*scenario[ \t]*=[ \t]*\d")
 PAGE: Final = OutputKind("a page of quorumquake", _OUR_PAGE)
 COMPARISON: Final = OutputKind("the page of a comparison", _OUR_PAGE + rb'.*<table class="stack sides"')

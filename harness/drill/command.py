@@ -46,7 +46,14 @@ class _WatchedTrial(RunTrial):
             return run(plan, line)
 
 
-def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | None, *, dry_run: bool) -> ExitCode:
+def drill(
+    typed: Mapping[str, Any],
+    limits: Sequence[str],
+    junit_file: Path | None,
+    *,
+    markdown: Path | None = None,
+    dry_run: bool,
+) -> ExitCode:
     """Carry out the repeats of a drill, print its table, and write it as JSON and as a page.
 
     With ``versus``, do that for two sides, and print their comparison.
@@ -72,12 +79,12 @@ def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | No
     outcomes = _simulate(sides) if parts[0].simulated else _run_in_turn(sides)
     entries = conclude_drills(sides, outcomes)
     *of_sides, last = entries.values()
-    code = write_for_ci(outcomes | entries, junit_file, last.code, tested_words(parts))
+    code = write_for_ci(outcomes | entries, junit_file, last.code, tested_words(parts), markdown_file=markdown)
     if not as_text:
         show(as_json(last.comparison or last.drill))
         return code
     for name, entry in zip("AB", of_sides, strict=False):
-        if entry.drill and entry.code != ExitCode.VALID:
+        if entry.drill and (entry.code != ExitCode.VALID or entry.drill.limits):
             show(f"side {name}:\n{drill_screen(entry.drill)}\n")
     if last.comparison:
         show(comparison_text(last.comparison))

@@ -10,7 +10,7 @@ from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Row
-from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
+from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat, margin_words
 from quorumquake.reports.drill.summary import amount_words, down_of, figure_of, figure_words, rows_of
 
 _Verdict = Literal["holds", "broken", "unknown"]
@@ -98,7 +98,9 @@ class DrillLimit(NamedTuple):
             without = f", without {listed(left_out)}, which did not run" if left_out else ""
             phrases.append(f"the limit applies to {count(len(failures), 'failure')}{without}")
         verdicts: dict[str, str] = {name: judgement.verdict for name, judgement in by_row.items()}
-        return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts)
+        distance = amount_words(round(abs(self.bound - worst.size), _DIGITS), COLUMNS[self.column].unit)
+        margin = margin_words(worst.verdict, distance)
+        return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts, margin)
 
     def _judge_repeat(self, repeat: Repeat, failure: str) -> _Judged:
         judged = _worst([self._judge_row(row) for row in rows_of([repeat], failure)])
@@ -111,9 +113,9 @@ class DrillLimit(NamedTuple):
         if row.state != "measured":
             return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
         judged = self._judge_figure(row.failure, figure_of(row, self.column))
-        if judged.verdict == "holds" and (down := down_of(row, self.column)) and not self._allows(down.unseen):
-            unseen = amount_words(down.unseen, "seconds")
-            return _Judged("unknown", f"in {row.failure}, an outage of {unseen} could have gone unseen")
+        if judged.verdict == "holds" and (down := down_of(row, self.column)) and down.unseen > judged.size:
+            why = f"in {row.failure}, an outage of {amount_words(down.unseen, 'seconds')} could have gone unseen"
+            return _Judged("holds", why, down.unseen) if self._allows(down.unseen) else _Judged("unknown", why)
         is_late = self.column in _OF_PLANNED_STARTS and any(remark.startswith(HARNESS_LIMIT) for remark in row.remarks)
         if judged.verdict == "broken" and is_late:
             return judged._replace(verdict="unknown", why=f"{judged.why}, but the harness did not keep the rate")

@@ -27,7 +27,7 @@ from quorumquake.harness.drill.in_gate import plan_drills
 from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.drill.versus import conclude_drills
 from quorumquake.harness.gate.file import UNNAMED_FAULTS, USUAL_SEEDS, GateFile, read_gate
-from quorumquake.harness.gate.limits import GateLimit, Requirement, margins, unmeasured, unmet
+from quorumquake.harness.gate.limits import GateLimit, Requirement, judge_limit, unmeasured, unmet
 from quorumquake.harness.gate.lockstep import LockstepTrial, plan_lockstep
 from quorumquake.harness.gate.result import StoredGate, dropped_by_budget
 from quorumquake.harness.gate.runner import GateRunner, run_lockstep, run_round
@@ -58,7 +58,13 @@ class _PlannedGate(NamedTuple):
 
 
 def run_gate(
-    path: Path, typed: Mapping[str, Any], junit_file: Path | None, *, config: Path | None = None, dry_run: bool = False
+    path: Path,
+    typed: Mapping[str, Any],
+    junit_file: Path | None,
+    *,
+    markdown: Path | None = None,
+    config: Path | None = None,
+    dry_run: bool = False,
 ) -> ExitCode:
     """Carry out the runs of a gate file. Return the exit code of the worst run.
 
@@ -83,8 +89,8 @@ def run_gate(
     tested = tested_words([plan.spec for plan in plans])
     stored = StoredGate(planned.out, path, tested, gate.limits)
     outcomes = _carry_out(planned, slots, details=output.details)
-    of_workloads = [outcomes[name] for specs in planned.of_seeds for name in specs if name in outcomes]
-    code = publish(outcomes, output, junit_file, tested, margins(planned.limits, of_workloads), index=planned.out)
+    limits = [judge_limit(limit, _by_release(planned.of_seeds, outcomes)) for limit in planned.limits]
+    code = publish(outcomes, output, junit_file, tested, limits, markdown_file=markdown, index=planned.out)
     return stored.conclude(outcomes, code)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -15,6 +15,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.records.reach import ROWS, Reach, total_reach
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.result import LimitOutcome, margin_words
 from quorumquake.reports.statistics.measures import BACKUP_LAG, WRITES_DOWN
 from quorumquake.reports.words.reach import row_name
 
@@ -54,7 +55,7 @@ class GateLimit(NamedTuple):
 
     def figure(self, value: float) -> str:
         """Return a value of the measure with its unit."""
-        return f"{value:.3g}{'' if self.measure == 'throughput' else ' s'}"
+        return f"{float(f'{value:.3g}'):g}{'' if self.measure == 'throughput' else ' s'}"  # 1230, and not 1.23e+03
 
 
 class Requirement(NamedTuple):
@@ -114,14 +115,25 @@ def unmeasured(limits: Sequence[GateLimit], groups: Mapping[str, Sequence[RunOut
     }
 
 
-def margins(limits: Sequence[GateLimit], outcomes: Collection[RunOutcome]) -> dict[str, str]:
-    """Return for the text of each limit the worst figure of these runs, or that none has measured it."""
-    found = {}
-    for limit in limits:
-        values = [outcome.measures[limit.measure] for outcome in outcomes if limit.measure in outcome.measures]
-        worst = max if limit.holds is operator.lt else min
-        found[limit.text] = f"at worst {limit.figure(worst(values))}" if values else "not measured"
-    return found
+def judge_limit(limit: GateLimit, groups: Mapping[str, Sequence[RunOutcome]]) -> LimitOutcome:
+    """Sum up a limit over the runs of all releases, which ``limited`` has judged: its worst figure and its margin."""
+    runs = [run for outcomes in groups.values() for run in outcomes]
+    values = [run.measures[limit.measure] for run in runs if limit.measure in run.measures]
+    if not values:
+        return LimitOutcome(limit.text, limit.measure, "unknown", "not measured")
+    worst = max(values) if limit.holds is operator.lt else min(values)
+    why = f"at worst {limit.figure(worst)}"
+    needed = any if limit.measure == _RECOVERY else all
+    if any(words.startswith(f"{limit.text}, ") for run in runs for words in run.broken_limits):
+        verdict = "broken"
+    elif not limit.holds(worst, limit.value):
+        verdict, why = "unknown", f"{why}, in a run that was crowded or not valid"
+    elif all(needed(limit.measure in run.measures for run in outcomes) for outcomes in groups.values()):
+        verdict = "holds"
+    else:
+        verdict, why = "unknown", f"{why}, but not measured in {len(runs) - len(values)} of {len(runs)} runs"
+    margin = margin_words(verdict, limit.figure(abs(limit.value - worst)))
+    return LimitOutcome(limit.text, limit.measure, verdict, why, margin=margin)
 
 
 def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:

@@ -19,7 +19,7 @@ from quorumquake.cluster.api import Locks, ReadFrom
 from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
-from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import LABELS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import MAPPING, public_value
 from quorumquake.harness.config.toml_file import lines_of_tables, parse_toml, toml_value
 from quorumquake.harness.core.credentials import REMOVED
@@ -135,7 +135,7 @@ def scenario_text(scenario: Scenario) -> str:
     lines += ["", f"workload = {toml_value(spec.workload)}"]
     harmless = harmless_options(spec.workload, spec.workload_options)
     for name, option in _OPTIONS.items():
-        if name == "time-limit" and spec.ends_with_faults:
+        if name in LABELS or (name == "time-limit" and spec.ends_with_faults):  # labels are those of one run
             continue
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
             value = public_value(name, getattr(holder, option.field), harmless)

@@ -12,7 +12,16 @@ from typing import Any, BinaryIO, Final
 
 import msgspec
 
-from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, RUN, RUNNING_CODE, TRACES, RunSpec
+from quorumquake.harness.config.options import (
+    CERTIFICATES,
+    HOSTS,
+    KUBERNETES,
+    LABELS,
+    RUN,
+    RUNNING_CODE,
+    TRACES,
+    RunSpec,
+)
 from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import lines_without_secrets, without_secrets
@@ -157,6 +166,7 @@ class CleanCopy:
         content = public_spec(SPEC_FILE.load(path, Content))
         placeholders = {RUN[name].field: word for name, word in _PLACEHOLDERS.items() if content.get(RUN[name].field)}
         content |= placeholders | {"trace_url": "", "known": "", "out": RUN["out"].default, "workload_folder": ""}
+        content |= dict.fromkeys(LABELS, "")  # the user wrote them for colleagues
         spec = RunSpec.of(content)
         of_scenario = command_text("run", "--scenario", SCENARIO, *spec.replay_options())
         content["command"] = spec.command_line() if spec.faults is None else of_scenario

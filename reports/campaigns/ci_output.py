@@ -5,27 +5,25 @@ from __future__ import annotations
 import os
 import sys
 import xml.etree.ElementTree as ET
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import escaped, printable, upper_first
+from quorumquake.harness.core.text import escaped, printable
 from quorumquake.reports.campaigns.many_runs import (
-    bugs_lines,
-    effort_facts,
     known_in,
-    outcomes_headline,
+    remarks_of,
     reported_in,
     reported_phrase,
     runs_headline,
-    shown_warnings,
+    tested_facts,
 )
+from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.drill.comparison_junit import add_compared_rows
 from quorumquake.reports.drill.junit import add_rows
-from quorumquake.reports.terminal.console import table_row, text_cell
-from quorumquake.reports.words.known import known_labels
+from quorumquake.reports.drill.result import LimitOutcome
 
 _TEXT: Final = 1_000  # characters of an explanation
 _ANNOTATIONS: Final = 10  # GitHub shows at most this many annotations for one step
@@ -40,7 +38,7 @@ def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
     a drill is a test. The properties of the suite have ``tested``, which names the cluster, and the servers' versions.
     """
     suite = ET.Element("testsuite", name="quorumquake", tests=str(len(outcomes)))
-    if facts := _tested_facts(outcomes, tested):
+    if facts := tested_facts(outcomes, tested):
         properties = ET.SubElement(suite, "properties")
         for name, fact in facts.items():
             ET.SubElement(properties, "property", name=name, value=fact)
@@ -53,7 +51,7 @@ def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
             problem = ET.SubElement(case, tag, type=outcome.verdict, message=printable(outcome.headline, _TEXT))
             problem.text = f"{printable(outcome.summary, _TEXT)}\n{printable(outcome.report, _TEXT)}"
         lines = [printable(outcome.headline, _TEXT)] if outcome.code == ExitCode.VALID and outcome.assumed else []
-        if lines := lines + _remarks(outcome):
+        if lines := lines + remarks_of(outcome):
             ET.SubElement(case, "system-out").text = "\n".join(lines)
         _add_rows_of_drills(suite, name, outcome)
         for run in outcome.dropped or ():
@@ -83,19 +81,8 @@ def _add_rows_of_drills(suite: ET.Element, name: str, outcome: RunOutcome) -> No
         add_compared_rows(suite, name, outcome.comparison)
 
 
-def _tested_facts(outcomes: Mapping[str, RunOutcome], tested: str) -> dict[str, str]:
-    """Return by name what was tested, and which versions real servers have reported."""
-    facts = {"tested": tested, "versions": effort_facts(outcomes.values()).get("versions", "")}
-    return {name: printable(fact, _TEXT) for name, fact in facts.items() if fact}
-
-
-def annotate_github(
-    outcomes: Mapping[str, RunOutcome], tested: str = "", limits: Mapping[str, str] | None = None
-) -> None:
-    """In a job of GitHub Actions, annotate it with the worst runs, and add a table of all runs to its summary.
-
-    The summary also has ``tested``, which names the cluster, and the ``limits`` of a gate with their worst figures.
-    """
+def annotate_github(outcomes: Mapping[str, RunOutcome], tested: str = "", limits: Sequence[LimitOutcome] = ()) -> None:
+    """In a job of GitHub Actions, annotate it with the worst runs, and add ``markdown_summary`` to its summary."""
     if os.environ.get("GITHUB_ACTIONS") != "true":
         return
     bad = [(name, outcome) for name, outcome in outcomes.items() if outcome.code != ExitCode.VALID]
@@ -115,44 +102,7 @@ def annotate_github(
         _annotate("warning", "known anomalies", escaped(warning))
     if path := os.environ.get("GITHUB_STEP_SUMMARY"):
         with Path(path).open("a", encoding="utf-8") as file:
-            file.write("\n".join([*_summary_lines(outcomes, tested, limits or {}), "", ""]))
-
-
-def _summary_lines(outcomes: Mapping[str, RunOutcome], tested: str, limits: Mapping[str, str]) -> list[str]:
-    lines = [f"### {outcomes_headline(outcomes)}", ""]
-    for name, fact in _tested_facts(outcomes, tested).items():
-        lines += [f"{upper_first(name)}: {text_cell(fact)}", ""]
-    lines += ["| run | verdict | why |", "|---|---|---|"]
-    for name, outcome in outcomes.items():
-        known = known_labels(outcome.known)
-        caveats = [f"known: {known}", *outcome.assumed] if known else outcome.assumed
-        why = caveats if outcome.code == ExitCode.VALID and not outcome.dropped else [_why(outcome)]
-        lines.append(_row(name, outcome.verdict, "; ".join([*why, *_remarks(outcome)])))
-    if rows := [*(_row(text, figure) for text, figure in limits.items()), *_limits_of_drills(outcomes)]:
-        lines += ["", "| limit | measured |", "|---|---|", *rows]
-    if entries := known_in(outcomes.values()):
-        lines += ["", "| known | |", "|---|---|"]
-        lines += [_row(entry.name, entry.problem() or entry.words(len(outcomes))) for entry in entries]
-    for line in bugs_lines(outcomes.values()):
-        lines += ["", f"Known bugs: {text_cell(printable(line, _TEXT))}"]
-    return lines
-
-
-def _limits_of_drills(outcomes: Mapping[str, RunOutcome]) -> list[str]:
-    return [
-        _row(f"{name}: {limit.text}", f"{limit.verdict}: {limit.why}")
-        for name, outcome in outcomes.items()
-        for limit in (outcome.drill.limits if outcome.drill else ())
-    ]
-
-
-def _why(outcome: RunOutcome) -> str:
-    """Return why a run is not valid. An anomaly begins with its headline, as on the terminal."""
-    return f"{outcome.headline}. {outcome.summary}" if outcome.verdict == "anomaly" else outcome.summary
-
-
-def _row(*texts: str) -> str:
-    return table_row(text_cell(printable(text, _TEXT)) for text in texts)
+            file.write(markdown_summary(outcomes, tested, limits))
 
 
 def _annotate(level: str, title: str, text: str) -> None:
@@ -163,9 +113,3 @@ def _annotate(level: str, title: str, text: str) -> None:
 
 def _escape(text: str) -> str:
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
-
-
-def _remarks(outcome: RunOutcome) -> list[str]:
-    """Return a phrase for each broken rule that a run only reports, and for each of its warnings."""
-    warnings = [printable(f"{warning.name}: {warning.text}", _TEXT) for warning in shown_warnings(outcome)]
-    return [*map(reported_phrase, outcome.reported or ()), *warnings]

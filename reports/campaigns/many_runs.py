@@ -15,6 +15,7 @@ from quorumquake.harness.records.reach import total_reach
 from quorumquake.reports.campaigns.findings import add_finding_lines
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_counts, verdict_of
+from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.words.advisory import advisory_title
 from quorumquake.reports.words.known_matches import KnownEntry, entries_of
@@ -64,8 +65,10 @@ def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:
     return missed_words(total_reach(tables), " in any valid run") if tables else ""
 
 
-def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = "") -> str:
-    """Return a summary, and an explanation of each run that is not valid."""
+def runs_text(
+    outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = "", limits: Sequence[LimitOutcome] = ()
+) -> str:
+    """Return a summary with the ``limits`` of a gate, and an explanation of each run that is not valid."""
     page = Page()
     page.add(
         f"{outcomes_headline(outcomes)} (exit code {int(code)})",
@@ -86,6 +89,8 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = 
     left_out = Counter(name for outcome in outcomes.values() for name in outcome.left_out or ())
     page.add(left_out_words([f"{name} in {count(runs, 'run')}" for name, runs in left_out.most_common()]))
     page.add(missed_by_all(outcomes.values()))
+    for limit in limits:
+        page.add(f"limit: {limit.sentence}")
     page.add(tested and f"tested: {tested}")
     _add_remarks(page, list(outcomes.values()))
     for name, outcome in outcomes.items():
@@ -198,3 +203,15 @@ def _add_known(page: Page, outcomes: Mapping[str, RunOutcome]) -> None:
             page.add(entry.example, indent=2)
     for warning in filter(None, (entry.warning() for entry in entries)):
         page.add(f"warning: {warning}", style="yellow")
+
+
+def tested_facts(outcomes: Mapping[str, RunOutcome], tested: str) -> dict[str, str]:
+    """Return by name what was tested, and which versions real servers have reported."""
+    facts = {"tested": tested, "versions": effort_facts(outcomes.values()).get("versions", "")}
+    return {name: printable(fact, _TEXT) for name, fact in facts.items() if fact}
+
+
+def remarks_of(outcome: RunOutcome) -> list[str]:
+    """Return a phrase for each broken rule that a run only reports, and for each of its warnings."""
+    warnings = [printable(f"{warning.name}: {warning.text}", _TEXT) for warning in shown_warnings(outcome)]
+    return [*map(reported_phrase, outcome.reported or ()), *warnings]

@@ -23,16 +23,24 @@ from quorumquake.reports.campaigns.many_runs import (
     warnings_in,
 )
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.terminal.first_screen import FirstScreen, fault_totals, some_of
 from quorumquake.reports.words.advice import advice_on
 from quorumquake.reports.words.reach import unseen_words
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS
 
 
-def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str, index: Path | None = None) -> str:
+def runs_screen(
+    outcomes: Mapping[str, RunOutcome],
+    code: ExitCode,
+    tested: str,
+    index: Path | None = None,
+    limits: Sequence[LimitOutcome] = (),
+) -> str:
     """Return the outcome of many runs in short.
 
     ``tested`` names their workloads and their cluster. ``index`` is the folder to index, by default the runs' parent.
+    ``limits`` are those of a gate.
     """
     screen = FirstScreen(outcomes_headline(outcomes), code)
     bad = {
@@ -46,6 +54,8 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str,
     for name, outcome in bad.items():
         if not outcome.findings:  # a limit or a requirement of a gate, which no report shows
             screen.notice("limit" if outcome.broken_limits else outcome.verdict, f"{name}: {outcome.summary}")
+    for limit in limits:
+        screen.notice("limit", limit.sentence, 2)
     _add_gaps_of_gate(screen, list(outcomes.values()))
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         screen.notice("lost" if is_permitted_loss(phrase) else "assumed", f"in {count(runs, 'valid run')}: {phrase}")

@@ -22,6 +22,7 @@ from quorumquake.reports.drill.table import HEADS
 from quorumquake.reports.pages.render import render_page
 from quorumquake.reports.terminal.first_screen import fit
 from quorumquake.reports.terminal.text_page import Page
+from quorumquake.reports.words.run_facts import label_words
 
 _ALL_FIGURES: Final = 2  # with more failures than this, the terminal leaves out some figures
 _SETTINGS: Final = 6  # on the terminal
@@ -30,7 +31,7 @@ _STYLES: Final = {"worse": "red", "better": "green"}
 _NOT_SET: Final = "not set"
 
 
-class _Compared(NamedTuple):
+class ComparedWords(NamedTuple):
     """One figure of both drills in words. ``a`` and ``b`` are the median and the range."""
 
     column: str
@@ -40,9 +41,10 @@ class _Compared(NamedTuple):
     test: str
 
 
-def _figures(row: ComparedFailure) -> list[_Compared]:
+def compared_figures(row: ComparedFailure) -> list[ComparedWords]:
+    """Return each figure of a row in words."""
     return [
-        _Compared(
+        ComparedWords(
             column,
             _words(column, figure.a),
             _words(column, figure.b),
@@ -52,6 +54,11 @@ def _figures(row: ComparedFailure) -> list[_Compared]:
         for column, figure in row.columns.items()
         if column in COLUMNS
     ]
+
+
+def changed_settings(comparison: DrillComparison) -> list[tuple[str, str, str]]:
+    """Return the name of each setting that differs, with its values in A and in B."""
+    return [(setting.name, setting.a or _NOT_SET, setting.b or _NOT_SET) for setting in comparison.settings]
 
 
 def _judgement(figure: ComparedFigure) -> str:
@@ -73,6 +80,8 @@ def comparison_text(comparison: DrillComparison, page: Path | None = None) -> st
     text.blank()
     for name, side in (("A", comparison.a), ("B", comparison.b)):
         add_entry(text, name, f"{side.path}: {_runs(side)}")
+        if label := label_words(side.facts):
+            add_entry(text, "", label)
     for number, setting in enumerate(comparison.settings[:_SETTINGS]):
         add_entry(
             text, "" if number else "changed", f"{setting.name}: {setting.a or _NOT_SET} to {setting.b or _NOT_SET}"
@@ -100,7 +109,7 @@ def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
     is_short = len(compared) > _ALL_FIGURES
     cells: list[Sequence[str]] = [("failure", "figure", "A", "range", "B", "range", "B is")]
     for row in compared:
-        shown = [figure for figure in _figures(row) if not is_short or _matters(figure)]
+        shown = [figure for figure in compared_figures(row) if not is_short or _matters(figure)]
         for number, figure in enumerate(shown):
             name = "" if number else printable(row.failure, _NAME)
             cells.append((name, figure.column, *figure.a, *figure.b, figure.judgement))
@@ -115,7 +124,7 @@ def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
     text.blank()
 
 
-def _matters(figure: _Compared) -> bool:
+def _matters(figure: ComparedWords) -> bool:
     is_loss = figure.column == "lost" and (figure.a[0], figure.b[0]) != ("0", "0")
     return is_loss or figure.column == "down" or figure.judgement in _STYLES
 
@@ -146,8 +155,8 @@ def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
         comparison=comparison,
         lead=upper_first(rest),
         facts=facts,
-        settings=[(setting.name, setting.a or _NOT_SET, setting.b or _NOT_SET) for setting in comparison.settings],
-        rows=[(row.title or row.failure, row.why, _figures(row)) for row in comparison.rows],
+        settings=changed_settings(comparison),
+        rows=[(row.title or row.failure, row.why, compared_figures(row)) for row in comparison.rows],
         heads=HEADS,
     )
     write_whole(path, page.encode())

@@ -11,6 +11,7 @@ from quorumquake.reports.drill.detail import report_address
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.lines import general_remarks, load_words
 from quorumquake.reports.drill.result import DrillResult
+from quorumquake.reports.drill.summary import known_losses
 from quorumquake.reports.drill.table import shown_table
 from quorumquake.reports.pages.render import render_page
 
@@ -40,6 +41,7 @@ def render_drill(result: DrillResult) -> str:
         subject="drill",
         result=result,
         lead=" ".join(filter(None, sentences)),
+        has_loss=known_losses(result.repeats).count > 0,
         notes=general_remarks(result.repeats, result.notes),
         tested={"cluster": result.tested, **result.facts, **load_words(result.repeats), **repeats},
         table=table,

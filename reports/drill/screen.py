@@ -26,6 +26,7 @@ from quorumquake.reports.drill.reconciliation import RECONCILIATION
 from quorumquake.reports.drill.result import COLUMNS, DrillResult
 from quorumquake.reports.terminal.first_screen import fit
 from quorumquake.reports.terminal.text_page import Page
+from quorumquake.reports.words.run_facts import label_words
 
 SIMULATION: Final = "These seconds are those of a simulation, and say nothing about a real TiKV."
 _HEADS: Final = (
@@ -50,11 +51,13 @@ def drill_screen(result: DrillResult) -> str:
     page.blank()
     if lines:
         _add_table(page, lines)
-        for text in fit(" ".join(_legend(lines, len(result.repeats))), WIDTH, 5):
+        for text in fit(" ".join(legend(lines, len(result.repeats))), WIDTH, 5):
             page.line(text, "dim")
         page.blank()
     _add_verdicts(page, result)
     _add_remarks(page, result, lines)
+    if label := label_words(result.facts):
+        add_entry(page, "name", label)
     add_entry(page, "tested", "; ".join(filter(None, (result.tested, load_words(result.repeats).get("load")))))
     for aftermath in (row.aftermath for line in lines for row in line.rows[:1] if row.lost and row.lost.count):
         if aftermath:
@@ -109,10 +112,10 @@ def _reason(line: Line) -> str:
     return "; ".join(filter(None, phrases))
 
 
-def _legend(lines: Sequence[Line], runs: int) -> Iterator[str]:
-    """Explain the signs that the table has."""
+def legend(lines: Sequence[Line], runs: int, ranges: str = "below") -> Iterator[str]:
+    """Explain the signs that the table has, and where its ``ranges`` are."""
     if runs > 1:
-        yield f"Medians of {measured_runs(lines)}, with ranges below; lost is their sum."
+        yield f"Medians of {measured_runs(lines)}, with ranges {ranges}; lost is their sum."
     for column, words in (("lost", "Lost: payments (money)."), ("in-doubt", "In doubt: payments (committed).")):
         if any(line.cells[column].part for line in lines if line.cells):
             yield words
@@ -128,10 +131,7 @@ def _add_verdicts(page: Page, result: DrillResult) -> None:
         seed = f"seed {worst.seed}: " if result.repeats[1:] else ""
         add_entry(page, "not valid", seed + (worst.summary or worst.headline), 4)
     for limit in result.limits:
-        if limit.verdict != "holds":
-            add_entry(page, "limit", f"{limit.text} is {limit.verdict}: {limit.why}")
-    if held := [limit.text for limit in result.limits if limit.verdict == "holds"]:
-        add_entry(page, "limits", f"{listed(held)} {'hold' if held[1:] else 'holds'}")
+        add_entry(page, "limit", limit.sentence)
 
 
 def _add_remarks(page: Page, result: DrillResult, lines: Sequence[Line]) -> None:

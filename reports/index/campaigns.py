@@ -14,6 +14,7 @@ from quorumquake.reports.drill.result import DrillResult
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.gate.result import GateEntry, GateResult, gates_above, gates_below
 from quorumquake.reports.index.rows import TEXT, VERDICTS, IndexRow, read_for_index
+from quorumquake.reports.words.run_facts import label_words
 
 
 def drill_row(drill: DrillResult) -> IndexRow:
@@ -26,6 +27,7 @@ def drill_row(drill: DrillResult) -> IndexRow:
         "drill",
         verdict=verdict if drill.has_ended or verdict != "unknown" else "unfinished",
         sentence=f"{printable(drill.headline, TEXT)}.",
+        label=label_words(drill.facts),
         about=printable(f"{drill.facts.get('cluster', drill.tested)}; faults: {failures or 'none'}", TEXT),
         has_loss=has_loss and verdict == "valid",
         gravity=(has_loss,),

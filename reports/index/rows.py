@@ -23,7 +23,7 @@ from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.words.advisory import reported_words, title_of
-from quorumquake.reports.words.run_facts import run_facts
+from quorumquake.reports.words.run_facts import label_words, run_facts
 from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline, incident_title
 
 # The worst first.
@@ -40,6 +40,7 @@ class IndexRow(msgspec.Struct):
         link: the address of its report; empty if it has none.
         verdict: one of ``VERDICTS``.
         sentence: what happened.
+        label: the name and the note that the user gave it.
         about: its seed, its faults and so on.
         anomalies: how many it has of each name.
         advice: the command that writes its report, if that is missing.
@@ -57,6 +58,7 @@ class IndexRow(msgspec.Struct):
     verdict: str = "damaged"
     sentence: str = ""
     workload: str = ""
+    label: str = ""
     about: str = ""
     anomalies: str = ""
     advice: str = ""
@@ -94,6 +96,7 @@ def run_row(folder: RunFolder) -> IndexRow:
         spec = read_for_index(SPEC_FILE, folder.spec, Content)
         run.workload = printable(spec.get("workload", ""), _NAME)
         run.facts = run_facts(folder)
+        run.label = label_words(run.facts)
         run.about = _about(spec, run.facts)
         results = (
             read_for_index(RESULTS_FILE, folder.results, Results) if os.path.lexists(folder.results) else Results()

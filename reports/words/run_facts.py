@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, parse_cluster
-from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.config.options import LABELS, RUN, SERVERS
 from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.core.time import SECOND
@@ -20,13 +20,13 @@ from quorumquake.harness.stored.spec import spec_content
 DATE: Final = "date"
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z")  # begins the name of a run folder
 _NAME, _VALUE = 60, 220  # characters
-_OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name != "workload-opt"}
+_OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in ("workload-opt", *LABELS)}
 # Their defaults say nothing of a run: SQL and services have no such modes, and some workloads choose their own.
 _MODES: Final = ("commit", "read-from", "staleness")
 
 
 def run_facts(folder: RunFolder) -> dict[str, str]:
-    """Return the facts for a report's header by name: date, cluster, versions, client and so on, if known."""
+    """Return the facts for a report's header by name: its name, date, cluster, versions, client and so on, if known."""
     spec = public_spec(spec_content(folder))
     about = _table(spec.get("description"))
     versions = _table(spec.get("versions"))
@@ -35,6 +35,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
     servers = {"TiKV": listed(sorted(set(filter(None, stores)))), "PD": about.get("pd_version")}
     programs = {**({} if simulated else servers), "quorumquake": versions.get("quorumquake")}
     facts = {
+        **{name: str(spec.get(name) or "") for name in LABELS},
         DATE: _date(folder),
         "service": str(about.get("service", "")),
         "cluster": f"simulated, {count(len(stores), 'store')}" if simulated else _real_cluster(spec, len(stores)),
@@ -46,6 +47,11 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
         "client": "HTTP" if "service" in about else "simulated" if simulated else _library(about, spec),
     }
     return {name: fact for name, fact in facts.items() if fact}
+
+
+def label_words(facts: Mapping[str, Any]) -> str:
+    """Return the name and the note among a run's facts, or in its spec, as one line; empty if it has neither."""
+    return ": ".join(printable(facts[name]) for name in LABELS if facts.get(name))
 
 
 def tested_build(folder: RunFolder) -> str:

@@ -116,6 +116,7 @@ def test_repeats_that_an_interruption_prevented_are_no_runs_and_no_pass(tmp_path
 @pytest.mark.long
 def test_a_drill_is_repeated_limited_reported_and_compared(tmp_path):
     words = ("--seed", 5, "--repeat", 2, "--limit", "lost <= 0", "--limit", "store-dies: down < 1ms")
+    words += ("--markdown", "new/summary.md", "--name", "Monday")
     done = quorumquake("drill", *SHORT, *words, "--format", "json", "--junit", "junit.xml", cwd=tmp_path)
     assert done.returncode == ExitCode.ANOMALY, done.stderr
     result = json.loads(done.stdout)
@@ -123,6 +124,9 @@ def test_a_drill_is_repeated_limited_reported_and_compared(tmp_path):
     assert [limit["verdict"] for limit in result["limits"]] == ["holds", "broken"]
     assert json.loads((tmp_path / "runs/drill/latest/drill.json").read_text()) == result
     assert cases(tmp_path / "junit.xml")["drill: store-dies"] == ["failure"]
+    summary = (tmp_path / "new/summary.md").read_text()
+    assert all(words in summary for words in ("Writes down", "| broken | missed by", "simulation", "Name: Monday"))
+    assert (result["facts"]["name"], "--name" in result["settings"]) == ("Monday", False)
 
     moved = shutil.move(tmp_path / result["folder"], tmp_path / "moved")
     (moved / "report.html").unlink()
@@ -155,8 +159,10 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
         failure-time = "10s"
         limits = ["pd-dies: down < 1m"]
     """)
-    done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", cwd=tmp_path)
+    done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", "--markdown", "summary.md", cwd=tmp_path)
     assert done.returncode == ExitCode.UNKNOWN, done.stderr
+    for text in (done.stdout, (tmp_path / "summary.md").read_text()):
+        assert "s to spare" in text
     assert "store-dies" in done.stdout
     assert "1 of 3 repeats" in done.stdout
     assert cases(tmp_path / "junit.xml") == {

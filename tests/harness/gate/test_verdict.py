@@ -80,9 +80,11 @@ def test_a_limit_needs_its_figure(verdict_of, limit, nemesis, code):
 def test_a_red_gate_stores_its_result_and_shows_its_limits_in_ci(verdict_of, capsys):
     assert verdict_of('seeds = "1"\nlimits = ["p50 < 100ms"]') == ExitCode.ANOMALY == stored()["code"]
     assert [(entry["verdict"], entry["folder"]) for entry in stored()["entries"]] == [("broken limit", "bank/1")]
-    assert "quorumquake report runs\n" in capsys.readouterr().out
+    screen = capsys.readouterr().out
+    assert "quorumquake report runs\n" in screen
+    assert "missed by 0.15 s" in screen
     summary = Path("summary.md").read_text()
-    assert "100ms | at worst 0.25 s |" in summary
+    assert "100ms | broken | missed by 0.15 s | at worst 0.25 s |" in summary
     assert "on a simulated cluster" in summary
 
 

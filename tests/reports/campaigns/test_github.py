@@ -31,7 +31,7 @@ def test_the_worst_runs_come_first_and_the_last_annotation_counts_the_others(ann
     assert words == ["ANOMALY"] * 5 + ["ENVIRONMENT"] * 5
     assert found[0] == ("run 3%3A ANOMALY", "why 3")
     assert found[-1][1] == "why 17%0AThe summary of the job also lists 5 runs: 5 unknown."
-    assert summary.count("\n| run ") == 21
+    assert summary.count("\n| run ") == 20
 
 
 def test_ten_annotations_are_enough_for_ten_runs(annotations):

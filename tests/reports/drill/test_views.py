@@ -150,6 +150,10 @@ def test_a_row_that_was_not_measured_shows_none_of_its_figures():
     assert not re.search(r"\b77(\.\d)? (s|to)", drill_screen(drill) + render_drill(drill))
 
 
+def test_a_permitted_loss_gets_no_green_tick():
+    assert 'class="lead loss"' in render_drill(result([table(row(lost=Transfers(2, 70)))]))
+
+
 def test_the_page_begins_with_the_result():
     sound = [table(row(down=failover(11)), row("disk-hangs", failover(32)))]
     page = render_drill(result(sound, headline="Valid, if clocks agree"))
