@@ -213,7 +213,7 @@ class ReplacedStore(LongKill):
     def why_not_on(self, role: str, topology: Topology) -> str:
         """Also return a reason if no store could take the replicas."""
         lack = "" if topology.has_spare_store else f"it needs a spare store: add --kv {topology.replicas + 1}"
-        return super().why_not_on(role, topology) or lack or topology.why_not_replaced
+        return super().why_not_on(role, topology) or (not topology.has_rules and lack) or topology.why_not_replaced
 
     def prepare_cluster(self, cluster: Cluster) -> None:
         """Let the cluster shorten the timers after which PD replaces the replicas."""

@@ -39,6 +39,7 @@ class Topology(msgspec.Struct, frozen=True):
         tick_ms: Raft's tick, for drawing faults whose times depend on elections and leases.
         timers: those of the servers, for drawing outages.
         why_not_replaced: why the labels of the stores keep PD from replacing one; empty if they do not.
+        has_rules: whether placement rules say where the replicas are, so that no fault may move one.
     """
 
     pds: tuple[str, ...]
@@ -54,11 +55,12 @@ class Topology(msgspec.Struct, frozen=True):
     tick_ms: int = QUICK_TICK_MS
     timers: Timers = Timers()
     why_not_replaced: str = ""
+    has_rules: bool = False
 
     @property
     def has_spare_store(self) -> bool:
         """Whether each region has a store without one of its replicas, to which a replica can move."""
-        return len(self.stores) > self.replicas
+        return len(self.stores) > self.replicas and not self.has_rules
 
     def scaled(self, time: int) -> int:
         """Convert a time that suits the tick ``QUICK_TICK_MS`` to one with as many ticks of this cluster."""

@@ -36,6 +36,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         proxy: stands between the clients and the servers, or the service, if a fault needs it.
         routes: ``SERVER=PROXY`` for each server that the clients reach through the proxy.
         names: name and address of each server whose name this machine does not know.
+        preferred_members: the members of PD with the highest priority; none if all have the same.
         name_at: returns the name of the node at ``HOST:PORT``.
         recipe: how the clients connect, if they use no client library of TiKV.
         service: the service above the cluster, whose process faults treat as a client.
@@ -64,6 +65,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     proxy: Proxy | None = None
     routes: Sequence[str] = ()
     names: tuple[tuple[str, str], ...] = ()
+    preferred_members: tuple[str, ...] = ()
     name_at: Callable[[str], str] = str
     recipe: StoreRecipe | None = None
     service: ClientProcesses | None = None

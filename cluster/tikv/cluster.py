@@ -17,6 +17,7 @@ from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.network import TryCommands
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_keyspace
+from quorumquake.cluster.tikv.arrangement import Arrangement
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.drill import TikvLookout
@@ -24,10 +25,8 @@ from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd.leader_moves import PdLeaderMoves
 from quorumquake.cluster.tikv.pd.operations import PdFaults
 from quorumquake.cluster.tikv.pd.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
-from quorumquake.cluster.tikv.pd.two_sites import lead_in_first_site, place_in_sites
 from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.cluster.tikv.status.meter import StoreMeter
-from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND
@@ -44,6 +43,7 @@ class TikvCluster(HostCluster):
 
     Attributes:
         facts: what ``describe`` returns besides the addresses and the client.
+        arrangement: the placement rules and the priorities; None unless the harness has created the cluster.
     """
 
     def __init__(
@@ -65,6 +65,7 @@ class TikvCluster(HostCluster):
         self.leader_moves = PdLeaderMoves(self.api, self.pd, self.servers)
         self.faults = CombinedFaults(self.servers, self.networks, self.client_links, self.pd, self.leader_moves)
         self.facts: dict[str, Any] = {}
+        self.arrangement: Arrangement | None = None
         self._client = client
 
     def facilities(self) -> Facilities:
@@ -91,12 +92,10 @@ class TikvCluster(HostCluster):
         """Wait until the running servers serve, then split regions at ``split_keys`` and spread their leaders."""
         await self.get_ready(split_keys, on_step, boot=False)
 
-    async def get_ready(
-        self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool, sites: Sites | None = None
-    ) -> None:
+    async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:
         """Wait until the cluster serves, then split its regions and spread their leaders.
 
-        With ``boot``, first start PD and then the stores. With ``sites``, all leaders are in the first one.
+        With ``boot``, first start PD and then the stores.
 
         Raises:
             EnvironmentFailure: the cluster does not start.
@@ -108,8 +107,8 @@ class TikvCluster(HostCluster):
             on_step("starting PD")
             await self.servers.start_all("pd")
             await wait_for_leader(self.api, self.pd_addresses, check)
-            if sites:
-                await lead_in_first_site(self.api, sites)
+            if self.arrangement:
+                await self.arrangement.choose_pd_leader()
             await self.servers.start_all("tikv")
         on_step(f"waiting for PD and {stores} stores")
         if self.api.access.keyspace and not boot:
@@ -118,9 +117,9 @@ class TikvCluster(HostCluster):
         warnings = [] if boot else await self._readmit_stores(on_step)
         refusing: set[int] = set()
         leading: set[int] = set()
-        if sites:
-            on_step("placing the replicas in the two sites")
-            leading = await place_in_sites(self.api, sites, self.servers.name_at)
+        if self.arrangement and self.arrangement.rules:
+            on_step("placing the replicas by the placement rules")
+            leading = await self.arrangement.place_replicas()
         if split_keys:
             on_step("splitting regions and spreading their leaders")
             await split_at(self.api, split_keys)

@@ -46,8 +46,10 @@ class ZonedCluster:
 
     async def begin(self, on_step: OnStep) -> dict[str, Any]:
         """Put a cluster that serves into its zones; return facts for the report. Raises EnvironmentFailure."""
-        on_step("spreading the replicas over the zones")
-        await self._spread()
+        arrangement = self._cluster.arrangement
+        if not arrangement or not arrangement.rules:  # else the stores have their zones, and the user's rules decide
+            on_step("spreading the replicas over the zones")
+            await self._spread()
         on_step("measuring the round trips between the zones")
         return {"zones": dict(self._zone_of), "round_trips_ms": await self._separate()}
 

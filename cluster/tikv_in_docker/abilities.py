@@ -37,7 +37,7 @@ from quorumquake.cluster.tikv.faults.region_orders import PdOrders
 from quorumquake.cluster.tikv.pd.labels import in_zones_of
 from quorumquake.cluster.tikv.settings.leases import why_no_drift
 from quorumquake.cluster.tikv.setup.layout import CONFIG, ClusterLayout
-from quorumquake.cluster.tikv.setup.spare_stores import why_irreplaceable, why_no_placement
+from quorumquake.cluster.tikv.setup.spare_stores import PINNED, why_irreplaceable, why_no_placement
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.zones import ZonedCluster
 from quorumquake.cluster.tikv_in_docker.containers import ContainerCluster, Origin
@@ -123,9 +123,8 @@ class ClusterWithAbilities(ContainerCluster):
     @property
     def nodes(self) -> tuple[Node, ...]:
         """The servers, with their zones."""
-        return (
-            self.zoned.locate(super().nodes) if self.zoned else in_zones_of(self.layout.options.labels, super().nodes)
-        )
+        nodes = in_zones_of(self.layout.options.labels, super().nodes)
+        return self.zoned.locate(nodes) if self.zoned else nodes
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return which faults and features this cluster supports, and the reason for each one that it lacks."""
@@ -135,6 +134,8 @@ class ClusterWithAbilities(ContainerCluster):
             if self._client == library.CLIENT_GO:
                 found[READ_WEAKLY] = found[READ_TABLES] = Capability(available=True)
             found[DAMAGE_FILES] = Capability.unless(self._why_no_damage())
+        if self.layout.options.has_rules:
+            found["add_store"] = found["remove_store"] = Capability(available=False, reason=PINNED)
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
         if reason := why_no_placement(self.layout, self.zoned and self.zoned.zones, exists=self._origin == "existing"):

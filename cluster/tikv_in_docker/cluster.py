@@ -23,6 +23,7 @@ from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.leaks import StoreHoldings
 from quorumquake.cluster.tikv.pd.labels import wait_for_spread
 from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
+from quorumquake.cluster.tikv.setup.placement_rules import preferred_members
 from quorumquake.cluster.tikv.setup.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv_in_docker.abilities import ClusterWithAbilities
 from quorumquake.cluster.tikv_in_docker.containers import Origin
@@ -151,6 +152,7 @@ class DockerCluster(ClusterWithAbilities):
         return msgspec.structs.replace(
             super().facilities(),
             upgrades=self.upgrades,
+            preferred_members=tuple(preferred_members(self.layout.options)),
             notes=notes,
             expect_lost_store=lambda: self.set_up_for(self._needs._replace(lost_store=True)),
             timers=Timers if self._origin == "existing" else self.setup.timers,
@@ -187,7 +189,7 @@ class DockerCluster(ClusterWithAbilities):
         self._logs.begin()
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
-        await self.get_ready(split_keys, on_step, boot=self._origin != "existing", sites=self.layout.options.sites)
+        await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
         await self._verify_set()
         self.facts |= await wait_for_spread(self.api, self.layout.options, on_step)
         if self.needs_failpoints:

@@ -21,6 +21,7 @@ from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.hosts.docker.network_trial import network_trial
 from quorumquake.cluster.hosts.docker.objects import BACKUP_FOLDER, folder_of
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
+from quorumquake.cluster.tikv.arrangement import Arrangement
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.faults.raft_relay import RaftRelay
 from quorumquake.cluster.tikv.preload import Preloader
@@ -88,6 +89,7 @@ class ContainerCluster(TikvCluster):
         super().__init__(list(self.hosts.values()), client, events, network_trial(engine, is_local=shares_machine))
         self.meter.shared = False
         self.api.location_keys = layout.options.labels.keys if layout.options.labels else ()
+        self.arrangement = Arrangement(layout.options, self.api, self.servers.name_at)
         self.servers.diagnose = self._diagnose
         self.preloader = Preloader(self, self._logs.begin)
         self.relay = RaftRelay()

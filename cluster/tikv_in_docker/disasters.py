@@ -94,7 +94,10 @@ class RuinedCluster:
         ready = partial(wait_until_ready, cluster.api, len(self._servers.of("tikv")), self._servers.watch)
         await self._servers.start_all("pd")
         await wait_for_leader(cluster.api, layout.pd_addresses, self._servers.watch)
+        assert cluster.arrangement is not None
+        await cluster.arrangement.choose_pd_leader()
         await self._servers.start_all("tikv")
         await ready()
+        await cluster.arrangement.place_replicas()
         await split_at(cluster.api, split_keys)
         await ready()

@@ -26,7 +26,6 @@ from quorumquake.cluster.tikv.pd.readiness import wait_for_leader
 from quorumquake.cluster.tikv.settings.values import laid_over
 from quorumquake.cluster.tikv.setup.layout import CONFIG, ClusterLayout, NodeSpec, layer_named
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
-from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.kept_data import IMAGE_OPTIONS, KeptData
@@ -73,11 +72,9 @@ class RestoredCluster(DockerCluster):
         await host.create(CONFIG, tomlkit.dumps(settings).encode())
         await host.import_files(data_stream(self._archives[host.name]))
 
-    async def get_ready(
-        self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool, sites: Sites | None = None
-    ) -> None:
+    async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:
         """Start PD, stop its scheduling, and start the stores. Raise an EnvironmentFailure only if PD fails."""
-        del split_keys, boot, sites
+        del split_keys, boot
         on_step("starting PD")
         await self.servers.start_all("pd")
         await wait_for_leader(self.api, self.pd_addresses, self._require_pd_majority)

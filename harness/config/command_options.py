@@ -214,8 +214,8 @@ class DriverTestOptions(Output):
 DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 DRILL: Final = options_of(DrillOptions)
-OF_DISASTERS: Final = {name: RUN[name] for name in ("two-sites", "link-down", "prelude", "flashback", "short-timers")}
-LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload")} | OF_DISASTERS
+OF_DISASTERS: Final = {name: RUN[name] for name in ("link-down", "prelude", "flashback", "short-timers")}
+LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload", "two-sites")} | OF_DISASTERS
 # The options that can change the figures of a drill, which ``compare`` names, and all that its runs take.
 SHAPING_A_DRILL: Final = (
     {name: RUN[name] for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")}

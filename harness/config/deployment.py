@@ -65,6 +65,7 @@ class Labels(msgspec.Struct, frozen=True, omit_defaults=True):
         zone_key: the label whose values ``zone-loss`` takes for zones; empty if there is none.
         zones: the zone of each node that has one.
         are_invented: whether the harness chose the values.
+        members: the labels of those members of PD that have some.
     """
 
     stores: dict[str, dict[str, str]]
@@ -73,6 +74,7 @@ class Labels(msgspec.Struct, frozen=True, omit_defaults=True):
     zone_key: str = ""
     zones: dict[str, str] = {}
     are_invented: bool = False
+    members: dict[str, dict[str, str]] = {}
 
 
 class Sites(msgspec.Struct, frozen=True):

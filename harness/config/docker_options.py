@@ -21,6 +21,7 @@ from quorumquake.harness.config.option_types import (
     choice,
     whole_number,
 )
+from quorumquake.harness.config.placement import PRIORITIES, RULES, PlacementRules, Priorities
 from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 
 MOST_MEMBERS: Final = 9  # of PD
@@ -66,6 +67,15 @@ class DockerOptions:
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
     set: tuple[str, ...] = set_option()
+    placement_rules: PlacementRules | None = docker_option(  # noqa: RUF009 (it returns a field)
+        None,
+        RULES,
+        "PD's placement rules, as `pd-ctl config placement-rules show` or `rule-bundle load` prints them.",
+        off=None,
+    )
+    pd_priorities: Priorities | None = docker_option(  # noqa: RUF009 (it returns a field)
+        None, PRIORITIES, "The priorities of PD's members, as `pd-ctl member` prints them.", off=None
+    )
     small_limits: str | None = docker_option(
         None,
         SMALL_LIMITS,
@@ -77,7 +87,7 @@ class DockerOptions:
     api_v1: bool = False  # forces API version 1 if the user's file asks for 2
     keyspace: str = ""  # one that PD creates besides DEFAULT
     labels: Labels | None = None  # None: the harness gives the stores none
-    sites: Sites | None = None  # only a disaster of a site has them
+    sites: Sites | None = None  # None without DR Auto-Sync
     disks: bool = docker_option(False, FLAG, "Give each node its own disk, which the faults of disks need.", off=False)
     debug_info: str | None = docker_option(
         None,
@@ -96,6 +106,11 @@ class DockerOptions:
         """Return the user's files for ``pd`` or ``tikv``, and ``--set`` if it has a key of theirs; else nothing."""
         is_set = any(setting.startswith(f"{role}.") for setting in self.set)
         return " and ".join(filter(None, (self.files_of(role), "--set" if is_set else "")))
+
+    @property
+    def has_rules(self) -> bool:
+        """Whether placement rules say where the replicas are, so that no fault may move one."""
+        return bool(self.placement_rules or self.sites)
 
     @property
     def kv_layers(self) -> tuple[str, ...]:

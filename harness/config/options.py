@@ -114,7 +114,7 @@ class RunOptions:
         None, DURATION, "How long each failure of a drill lasts. [default: long enough for its failover]", off=None
     )
     two_sites: bool = fault_option(
-        False, FLAG, "Give a disaster two sites with DR Auto-Sync, where your files set none.", needs=DOCKER, off=False
+        False, FLAG, "Give the cluster two sites with DR Auto-Sync, where your files set none.", needs=DOCKER, off=False
     )
     link_down_s: float | None = fault_option(
         None, DURATION, "How long the link is down before a disaster. [default: 6s]", needs=DOCKER, off=None

@@ -87,7 +87,9 @@ class Deep(Feature):
         cluster = cluster_in(given)
         if cluster.kind == "docker" and "concurrency" not in given and workload not in (*_LIMIT_LATENCY, STORM):
             options["rate"] = AUTO
-        if cluster.new_servers and not given.get("topology"):  # a topology decides on its spare store itself
+        if cluster.new_servers and not (
+            given.get("topology") or given.get("placement-rules")
+        ):  # these decide the stores
             options["kv"] = _replicas_in(given) + 1  # a spare store, so that replicas can move
         return options
 

@@ -92,7 +92,7 @@ class Drill(RecordedCheck):
         of_disasters.refuse(spec, workload)
 
     def notes(self) -> list[str]:
-        return of_disasters.notes(self.spec) if self._has_disaster else notes_on_timers(self.spec)
+        return [] if self._has_disaster else notes_on_timers(self.spec)
 
     def meet_cluster(self, cluster: Cluster) -> None:
         self._cluster = cluster

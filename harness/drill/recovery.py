@@ -6,17 +6,21 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout, Watch
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.catch_up import CatchUp, find_silent, replicas_on
 from quorumquake.harness.drill.returning_leaders import ReturningLeaders
 from quorumquake.harness.drill.service import ServiceLevel
 from quorumquake.harness.feature import Run
+from quorumquake.harness.records.drill.disasters import SYNC
 from quorumquake.harness.records.drill.entries import Ended
 from quorumquake.nemesis.situation import PD
 
 LIMIT_NS: Final = 300 * SECOND
 _POLL_NS: Final = 250 * MILLISECOND
 _AFTER_READMISSION_NS: Final = 3 * SECOND  # until ``Watch`` has seen the end of the eviction
+_NEW_LEADER_NS: Final = 60 * SECOND  # for so long, a new leader of PD changes no state of DR Auto-Sync
 _PATIENCE_NS: Final = 45 * SECOND  # after this wait, a message says what blocks the recovery
 
 
@@ -31,6 +35,8 @@ class Recovery:
         self._service = service
         self._members = [node.name for node in run.cluster.nodes if node.role == PD]
         self._may_readmit = run.features.spec.cluster_choice.owned
+        self._preferred = facilities_of(run.cluster).preferred_members
+        self._pd_leader = ("", -_NEW_LEADER_NS)  # and when it was first seen
         self._silent: dict[str, str] = {}
         self._usual_leaders: set[str] = set()
 
@@ -94,7 +100,21 @@ class Recovery:
         reasons += [f"PD keeps {store} evicted as slow" for store in watch.evicted]
         for region in watch.regions:
             reasons += [f"PD lists the replica of region {region.id} on {store} as behind" for store in region.lagging]
-        return next(iter(reasons), "")
+        return self._why_not_as_operated() or next(iter(reasons), "")
+
+    def _why_not_as_operated(self) -> str:
+        """Return why the priorities of PD's members, or DR Auto-Sync, would still change the next row."""
+        watch, now = self._watch, self._clock.now()
+        leader, since = self._pd_leader
+        if watch.pd_leader != leader:
+            self._pd_leader = leader, since = watch.pd_leader, now if leader else since
+        if self._preferred and leader not in self._preferred:
+            return f"{leader} leads PD, although {either(self._preferred)} has a higher priority"
+        if watch.sync_state not in ("", SYNC):
+            return f"DR Auto-Sync is in the state {watch.sync_state}"
+        if watch.sync_state and now < since + _NEW_LEADER_NS:
+            return "a new leader of PD changes no state of DR Auto-Sync for a minute"
+        return ""
 
     async def _readmit(self) -> Sequence[str]:
         """End the evictions and return the stores, unless one is still slow: PD would evict that store again."""

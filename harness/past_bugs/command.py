@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.tikv.settings.auto_sync import MODE
 from quorumquake.cluster.tikv.setup.layout import replicas_of
 from quorumquake.harness.campaigns.batch import cluster_words, publish, run_trials
 from quorumquake.harness.campaigns.processes import processes
@@ -25,6 +26,7 @@ from quorumquake.harness.past_bugs.conditions import CONDITIONS
 from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
 
@@ -67,6 +69,8 @@ def _trial_of(file: Path, options: Mapping[str, Any]) -> Trial:
     options = {**options, "no-keep-data": True}
     spec = read_scenario(file, {name: value for name, value in options.items() if name != "topology"}).spec
     if "topology" in options and (own := spec.docker):  # the faults of a scenario are written for its own servers
+        if (topology := with_topology_read(options)["topology"]) and topology.auto_sync is not None:
+            options["set"] = (f"pd.{MODE}=majority",)  # the two sites would need other servers
         spec = read_scenario(file, {**options, "pd": own.pd, "kv": own.kv, "replicas": replicas_of(own)}).spec
     return RunTrial(spec)
 

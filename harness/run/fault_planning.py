@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.tikv.setup.layout import replicas_of
+from quorumquake.cluster.tikv.setup.spare_stores import PINNED
 from quorumquake.cluster.tikv.setup.store_labels import why_not_replaced
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunOptions
@@ -58,7 +59,8 @@ def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selec
         topology,
         replicas=replicas,
         tick_ms=servers.tick_ms or topology.tick_ms,
-        why_not_replaced=why_not_replaced(servers.labels, replicas),
+        why_not_replaced=PINNED if servers.has_rules else why_not_replaced(servers.labels, replicas),
+        has_rules=servers.has_rules,
     )
 
 

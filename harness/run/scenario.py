@@ -16,7 +16,6 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.cluster.api import Locks, ReadFrom
-from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
 from quorumquake.harness.config.options import LABELS, RUN, SERVERS, RunSpec
@@ -58,7 +57,9 @@ _NOT_IN_FILE: Final = (
     "no-keep-data",
 )
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
-_REQUIRED: Final = ("backups", "record-messages", "upgrade-to")  # a run without them would not test what is asked
+# A run without these would not test what is asked.
+_REQUIRED: Final = ("backups", "record-messages", "upgrade-to", "two-sites", "placement-rules", "pd-priorities")
+_OF_FILES: Final = ("topology", "kv-config", "pd-config", "placement-rules", "pd-priorities")
 _MODES: Final = {
     "locks": choice(*get_args(Locks)),
     "commit": choice(*MIXED_COMMITS),
@@ -139,8 +140,8 @@ def scenario_text(scenario: Scenario) -> str:
             continue
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
             value = public_value(name, getattr(holder, option.field), harmless)
-            if isinstance(value, Deployment):
-                lines += _deployment_lines(value)
+            if isinstance(value, msgspec.Struct):
+                lines += _content_lines(name, value)
             elif value is not None and value is not False and value not in ("", {}):
                 lines.append(f"{name} = {toml_value(time_text(value * SECOND) if option.type is DURATION else value)}")
     if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
@@ -151,10 +152,10 @@ def scenario_text(scenario: Scenario) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _deployment_lines(deployment: Deployment) -> Iterator[str]:
-    """Yield the content of a topology, so that the scenario needs no file."""
-    for name, value in msgspec.to_builtins(deployment).items():
-        key = f"topology.{name}"
+def _content_lines(option: str, content: msgspec.Struct) -> Iterator[str]:
+    """Yield the content of a file, such as a topology, so that the scenario needs no file."""
+    for name, value in msgspec.to_builtins(content).items():
+        key = f"{option}.{name}"
         yield _list(key, value) if isinstance(value, list) and value else f"{key} = {toml_value(value)}"
 
 
@@ -243,7 +244,7 @@ def _keeps_times(content: Mapping[str, Any], path: Path, faults: Sequence[Planne
 
 def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
     """Return the paths of the servers' settings that lie beside the scenario, and not in the working directory."""
-    files = {name: given[name] for name in ("topology", "kv-config", "pd-config") if isinstance(given.get(name), str)}
+    files = {name: given[name] for name in _OF_FILES if isinstance(given.get(name), str)}
     return {
         name: str(path.parent / file)
         for name, file in files.items()

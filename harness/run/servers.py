@@ -14,6 +14,7 @@ from quorumquake.cluster.tikv.settings.values import laid_over, table_of, table_
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
 from quorumquake.cluster.tikv.setup.given_settings import require_possible
 from quorumquake.cluster.tikv.setup.layout import MAX_REPLICAS, plain_settings, replicas_of, store_layers
+from quorumquake.cluster.tikv.setup.placement_rules import require_fitting
 from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.cluster.tikv.setup.store_labels import (
     location_keys,
@@ -23,14 +24,13 @@ from quorumquake.cluster.tikv.setup.store_labels import (
     zones_of,
 )
 from quorumquake.cluster.tikv.topology.resize import resize
-from quorumquake.cluster.tikv.topology.sites import WantedSites, sites_of, wanted_sites
+from quorumquake.cluster.tikv.topology.sites import WantedSites, sites_of, wanted_sites, with_sites_as_zones
 from quorumquake.harness.config.deployment import Deployment, Labels, Server
 from quorumquake.harness.config.docker_options import MOST_REPLICAS, DockerOptions
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG
 from quorumquake.harness.config.server_settings import joined_settings, settings_of_role
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.records.drill.disasters import disaster_among
 
 
 def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
@@ -42,10 +42,8 @@ def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str
     if not cluster_in({**file, **typed}).new_servers:
         return run_fields(typed, file)
     chosen = _chosen(typed, file)
-    sites = _wanted_sites(chosen)
-    if sites and not chosen.get("topology"):
-        file = {"kv": sites.voters + 1, "replicas": sites.voters, **file}
-    fields = run_fields({**typed, **_options_of_topology(chosen, sites)}, file)
+    sites = wanted_sites(chosen, _pd_config(chosen))
+    fields = run_fields({**typed, **_options_of_topology(chosen, sites)}, _sizes(chosen, sites) | dict(file))
     return fields | {"docker": _completed(fields["docker"], fields["zones"], sites)}
 
 
@@ -55,9 +53,12 @@ def _chosen(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]
     return chosen
 
 
-def _wanted_sites(chosen: Mapping[str, Any]) -> WantedSites | None:
-    disaster = disaster_among(chosen.get("drill"))
-    return wanted_sites(chosen, _pd_config(chosen)) if disaster and disaster.needs_sites else None
+def _sizes(chosen: Mapping[str, Any], sites: WantedSites | None) -> dict[str, int]:
+    """Return the defaults for the numbers of stores and replicas that sites or placement rules need."""
+    if sites:
+        return {"kv": sites.voters + 1, "replicas": sites.voters}
+    rules = chosen.get("placement-rules")
+    return {"kv": max(rules.replicas, USUAL_REPLICAS), "replicas": rules.voters} if rules else {}
 
 
 def _pd_config(chosen: Mapping[str, Any]) -> dict[str, Any]:
@@ -69,7 +70,8 @@ def _pd_config(chosen: Mapping[str, Any]) -> dict[str, Any]:
 def servers_of(typed: Mapping[str, Any], file: Mapping[str, Any]) -> DockerOptions:
     """Return the options of a cluster that is made for no particular run. Raises like ``fields_of_run``."""
     chosen = _chosen(typed, {**file, "zones": ""})
-    return _completed(docker_options(chosen | _options_of_topology(chosen, None)), "")
+    sites = wanted_sites(chosen, _pd_config(chosen))
+    return _completed(docker_options(_sizes(chosen, sites) | chosen | _options_of_topology(chosen, sites)), "", sites)
 
 
 def with_topology_read(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -92,7 +94,8 @@ def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> di
 
     An option wins over the topology, but the version of a typed topology wins over that in a TOML file.
     """
-    return _options_of_topology(_chosen(typed, file), None)
+    chosen = _chosen(typed, file)
+    return _options_of_topology(chosen, wanted_sites(chosen, _pd_config(chosen)))
 
 
 def _options_of_topology(chosen: Mapping[str, Any], sites: WantedSites | None) -> dict[str, Any]:
@@ -102,11 +105,13 @@ def _options_of_topology(chosen: Mapping[str, Any], sites: WantedSites | None) -
     return {**options, "topology": deployment}
 
 
-def _completed(options: DockerOptions, zones: str, sites: WantedSites | None = None) -> DockerOptions:
+def _completed(options: DockerOptions, zones: str, sites: WantedSites | None) -> DockerOptions:
     options = _with_labels(options, zones, sites)
     if sites and options.labels:
         members = options.topology.members if options.topology else [Server()] * options.pd
-        options = dataclasses.replace(options, sites=sites_of(sites.settings, options.labels, members))
+        placed = sites_of(sites.settings, options.labels, members)
+        options = dataclasses.replace(options, sites=placed, labels=with_sites_as_zones(options.labels, placed))
+    require_fitting(options)
     if options.kv_config:
         settings = functools.reduce(laid_over, store_layers(options).values(), plain_settings(options, "tikv"))
         try:
@@ -120,7 +125,7 @@ def _completed(options: DockerOptions, zones: str, sites: WantedSites | None = N
 
 def _with_labels(options: DockerOptions, zones: str, sites: WantedSites | None) -> DockerOptions:
     """Return the options with the labels of the stores. Raise a UsageError if PD could not place its replicas."""
-    if not options.sources_of("pd"):
+    if not options.sources_of("pd") and not options.placement_rules:
         return dataclasses.replace(options, labels=sites.assign(None, options.kv)) if sites else options
     if options.pd_config:
         read_settings(options.pd_config)  # for its messages
@@ -135,7 +140,7 @@ def _with_labels(options: DockerOptions, zones: str, sites: WantedSites | None) 
         if labels:
             require_placement(labels, pd, min(replicas, options.kv))
     except UsageError as error:
-        raise UsageError(f"{options.sources_of('pd')}: {error}") from None
+        raise UsageError(f"{options.sources_of('pd') or options.placement_rules}: {error}") from None
     of_file = replicas if replicas != USUAL_REPLICAS and 0 < replicas <= MOST_REPLICAS else None  # faults go by it
     return dataclasses.replace(options, labels=labels, replicas=options.replicas or of_file)
 
@@ -144,7 +149,7 @@ def _labels(options: DockerOptions, keys: list[str], level: str, zones: list[str
     topology = options.topology
     are_invented = topology is None or topology.open_labels is not None or bool(zones)
     if topology is None or zones:
-        values = own_labels(keys, options.kv, zones) if keys else []
+        values = own_labels(keys, options.kv, zones) if keys or options.placement_rules else []
     elif topology.open_labels is None:
         values = [each.labels for each in topology.stores]
     else:
@@ -159,4 +164,5 @@ def _labels(options: DockerOptions, keys: list[str], level: str, zones: list[str
     if topology is None or zones:
         return labels
     members = {name: each for name, each in topology.servers().items() if name not in stores}
-    return Labels(stores, keys, level, *zones_of(stores, members, keys), are_invented)
+    of_members = {name: member.labels for name, member in members.items() if member.labels}
+    return Labels(stores, keys, level, *zones_of(stores, members, keys), are_invented, of_members)

@@ -61,7 +61,7 @@ def shared_options(
 def _replaced_by(given: Mapping[str, Any]) -> list[str]:
     """Return the names of further options that the given ones decide."""
     if given.get("two-sites"):
-        return ["topology", "kv", "replicas", *_PLACEMENT]
+        return ["topology", "kv", "replicas", "placement-rules", *_PLACEMENT]
     if not given.get("topology"):
         return []
     from quorumquake.harness.run.servers import with_topology_read  # noqa: PLC0415 (slow, and `doctor` needs none)

@@ -196,7 +196,12 @@ class Stalls(RecordedCheck):
 
     def _conditions(self) -> Conditions:
         nemesis = self.run.nemesis
-        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force()) if nemesis else Conditions()
+        if nemesis is None:
+            return Conditions()
+        has_sites = bool(
+            (self.spec.docker and self.spec.docker.sites) or (self.run.watch and self.run.watch.sync_state)
+        )
+        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force(), has_sites=has_sites)
 
     def limit_safe_point(self, ts: int) -> int:
         self._safe_point = max(self._safe_point, ts)

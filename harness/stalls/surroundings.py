@@ -36,8 +36,13 @@ class FaultWatch:
         """Whether the injection of a lasting fault is under way."""
         return any(f.startswith("start-") for f, _ in self._under_way)
 
-    def conditions(self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault]) -> Conditions:
-        """Return the conditions since the last call. An effect that does not state its harm is an excuse."""
+    def conditions(
+        self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault], *, has_sites: bool = False
+    ) -> Conditions:
+        """Return the conditions since the last call. An effect that does not state its harm is an excuse.
+
+        With the two sites of DR Auto-Sync, each fault is one, because a healthy majority does not suffice for a write.
+        """
         gone: set[str] = set()
         weak: set[str] = set()
         cuts: set[tuple[str, str]] = set()
@@ -45,7 +50,7 @@ class FaultWatch:
         self._seen.clear()
         for fault in in_force:
             for effect in fault.effects:
-                if (harm := effect.harm) is None:
+                if (harm := effect.harm) is None or has_sites:
                     excuses.add(fault.kind)
                 else:
                     gone.update(harm.gone)

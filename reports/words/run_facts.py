@@ -133,7 +133,8 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     """
     spec = public_spec(spec)
     values = {**spec, **_table(spec.get("docker"))}
-    values["topology"] = _table(values.get("topology")).get("file")  # the description has the resulting cluster
+    for field in ("topology", "placement_rules", "pd_priorities"):  # the description has the resulting cluster
+        values[field] = _table(values.get(field)).get("file")
     idle = _options_without_effect(spec)
     options = {name: values.get(option.field) for name, option in _OPTIONS.items() if name not in idle}
     unused = {"client"} if spec.get("target") else set()

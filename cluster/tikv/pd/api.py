@@ -305,6 +305,11 @@ class PdApi:
         """Return the names of PD's members. Unlike ``members``, this does not wait for one that is down."""
         return [member.get("name", "") for member in (await self._ask("GET", "/members")).get("members") or ()]
 
+    async def priorities(self) -> dict[str, int]:
+        """Return the priority with which each member of PD leads."""
+        members = (await self._ask("GET", "/members")).get("members") or ()
+        return {member.get("name", ""): member.get("leader_priority", 0) for member in members}
+
     async def schedule_setting(self, name: str) -> Any:
         """Return a setting in PD's table ``schedule``."""
         return (await self._ask("GET", "/config/schedule"))[name]
@@ -358,6 +363,10 @@ class PdApi:
     async def transfer_pd_leader(self, member: str) -> None:
         """Make this member PD's leader."""
         await self._ask("POST", f"/leader/transfer/{member}")
+
+    async def set_priority(self, member: str, priority: int) -> None:
+        """Set the priority with which a member of PD leads."""
+        await self._ask("POST", f"/members/name/{member}", {"leader-priority": priority})
 
     async def split(self, keys: Sequence[bytes]) -> None:
         """Split regions at these keys."""

@@ -21,7 +21,7 @@ def in_zones_of(labels: Labels | None, nodes: Sequence[Node]) -> tuple[Node, ...
 
 def _labelled(node: Node, labels: Labels) -> Node:
     zone = labels.zones.get(node.name, "")
-    own = ({labels.zone_key: zone} if zone else {}) | labels.stores.get(node.name, {})
+    own = ({labels.zone_key: zone} if zone else {}) | (labels.members | labels.stores).get(node.name, {})
     return Node(node.name, node.role, zone, tuple(own.items()))
 
 
@@ -32,7 +32,7 @@ async def wait_for_spread(api: PdApi, options: DockerOptions, on_step: OnStep) -
     so the run begins in any case. ``replicas_in_zones`` counts the regions by what PD shows, such as ``2, 2, 1``.
     """
     labels = options.labels
-    if not labels or not api.location_keys or options.sites:  # placement rules decide in two sites
+    if not labels or not api.location_keys or options.has_rules:
         return {}
     on_step("waiting for PD to spread the replicas by their labels")
 

@@ -155,7 +155,7 @@ async def spread_leaders(api: PdApi, keys: Sequence[bytes], among: Collection[in
         moves = 0
         refusing.clear()
         for number, region in enumerate(ours):
-            stores = [store for store in region.stores if store in among] or region.stores
+            stores = [store for store in sorted(region.voters) if store in among] or region.stores
             target = stores[number % len(stores)]
             if region.leader != target:
                 moves += 1

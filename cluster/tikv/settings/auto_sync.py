@@ -6,8 +6,6 @@ from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import Table, value_at
 from quorumquake.harness.config.deployment import Deployment
-from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.disasters import DISASTERS
 
 AUTO_SYNC: Final = "dr-auto-sync"  # a replication-mode of PD, and the table of its settings
 MODE: Final = "replication-mode.replication-mode"
@@ -34,15 +32,3 @@ def voters_of(settings: Table) -> int:
     counts = [settings.get("primary-replicas"), settings.get("dr-replicas")]
     valid = [number for number in counts if type(number) is int and number > 0]
     return sum(valid) if valid == counts else 0
-
-
-def voters_in(topology: Deployment | None, pd_config: Table) -> int:
-    """Return the voters of a region in the user's deployment; 0 unless it has the mode and both numbers."""
-    return voters_of(settings_in(topology, pd_config)) if has_mode(topology, pd_config) else 0
-
-
-def untested_warning(files: str, voters: int, replicas: int) -> str:
-    """Return the warning for a cluster without sites that has ``replicas``, although its ``files`` have the mode."""
-    rows = listed([name for name, disaster in DISASTERS.items() if disaster.needs_sites])
-    differs = f", and has {count(replicas, 'replica')} instead of {voters}" if voters not in (0, replicas) else ""
-    return f"warning: the run does not test the DR Auto-Sync of {files}{differs}; only a drill's rows {rows} do"

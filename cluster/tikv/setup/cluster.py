@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 from quorumquake.cluster.tikv.releases import OLDEST, is_older, release_name
-from quorumquake.cluster.tikv.settings import auto_sync
 from quorumquake.cluster.tikv.settings.timers import failover_timers
 from quorumquake.cluster.tikv.settings.values import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.setup.layout import plain_settings, replicas_of
+from quorumquake.cluster.tikv.setup.placement_rules import describe_placement
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv.setup.store_labels import describe_labels, labels_beside
 from quorumquake.harness.config.deployment import Deployment
@@ -108,21 +108,12 @@ class ClusterSetup(StoreSetup):
         options = self._options
         common = super().notes()
         notes = self._notes_on_topology(options.topology) if options.topology else []
-        notes += map(escaped, self._untested_mode())
         notes += describe_labels(options.labels) if options.labels else []
+        notes += describe_placement(options)
         for node, lines in self._own_lines().items():
             notes.append(escaped(f"{node} has settings of its own: {', '.join(lines)}"))
             notes += [f"{node}: {note}" for note in self.of_node(node).notes() if note not in common]
         return notes + common
-
-    def _untested_mode(self) -> list[str]:
-        """Return a warning if the user's files have DR Auto-Sync and this cluster does not."""
-        options = self._options
-        pd_config = plain_settings(options, "pd") if options.pd_config else {}
-        if options.sites or not auto_sync.has_mode(options.topology, pd_config):
-            return []
-        voters = auto_sync.voters_in(options.topology, pd_config)
-        return [auto_sync.untested_warning(options.files_of("pd"), voters, replicas_of(options))]
 
     def _notes_on_topology(self, topology: Deployment) -> list[str]:
         options = self._options
@@ -144,7 +135,8 @@ class ClusterSetup(StoreSetup):
         """Describe the common settings, the changes to the topology, the labels, and the settings of single servers."""
         topology, labels = self._options.topology, self._options.labels
         found = {
-            "topology_changes": [*(topology.notes if topology else []), *self._untested_mode()],
+            "topology_changes": topology.notes if topology else [],
+            "placement": [" ".join(note.split()) for note in describe_placement(self._options)],
             "labels": as_lines(labels.stores) if labels else [],
             "own_settings": [f"{node}: {line}" for node, lines in self._own_lines().items() for line in lines],
         }

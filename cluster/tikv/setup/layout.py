@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
-from quorumquake.cluster.tikv.settings.auto_sync import AUTO_SYNC, has_mode
+from quorumquake.cluster.tikv.settings.auto_sync import AUTO_SYNC
 from quorumquake.cluster.tikv.settings.disk_size import with_reserve
 from quorumquake.cluster.tikv.settings.leases import settings_for_tick
 from quorumquake.cluster.tikv.settings.machine_share import without_machine
@@ -205,8 +205,6 @@ def _pd_layer(options: DockerOptions) -> dict[str, Any]:
         layer["replication"] = {"max-replicas": options.replicas}
     if options.sites:
         layer["replication-mode"] = {"replication-mode": AUTO_SYNC, AUTO_SYNC: options.sites.settings}
-    elif options.pd_config and has_mode(None, plain_settings(options, "pd")):  # it needs placement rules
-        layer["replication-mode"] = {"replication-mode": "majority"}
     if SINGLE_CHANGES in (options.small_limits or ""):
         layer["schedule"] = {"enable-joint-consensus": False}
     return layer

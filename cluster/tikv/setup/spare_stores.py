@@ -14,10 +14,13 @@ from quorumquake.cluster.tikv.setup.store_labels import why_not_replaced
 from quorumquake.harness.config.docker_options import DockerOptions
 
 LEAST_VOTERS: Final = 3  # with fewer, a region does not survive the loss of a store
+PINNED: Final = "the placement rules say where the replicas are"
 
 
 def why_irreplaceable(options: DockerOptions) -> str:
     """Return why a cluster with these options cannot replace a store with damaged files; empty if it can."""
+    if options.has_rules:
+        return f"no store can be replaced, because {PINNED}"
     replicas = replicas_of(options)
     if replicas < LEAST_VOTERS:
         return f"damaged files need at least {LEAST_VOTERS} replicas and a spare store"
@@ -28,6 +31,8 @@ def why_irreplaceable(options: DockerOptions) -> str:
 
 def why_no_placement(layout: ClusterLayout, zones: Zones | None, *, exists: bool) -> str:
     """Return why the workload ``placement`` cannot put its rules on a new cluster, or on one that ``exists``."""
+    if layout.options.has_rules:
+        return "placement would replace the placement rules of the cluster"
     if zones and len(zones.names) != ZONES:
         return f"placement needs {ZONES} zones"
     if len(layout.nodes) - len(layout.pds) <= ZONES:

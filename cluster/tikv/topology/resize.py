@@ -12,16 +12,17 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.pd.locations import distance, domain_of, location_of
-from quorumquake.cluster.tikv.settings.auto_sync import voters_in
 from quorumquake.cluster.tikv.settings.machine_share import Machine, Share, shrunk
 from quorumquake.cluster.tikv.settings.values import as_lines, each_setting, laid_over, table_with, value_at
 from quorumquake.cluster.tikv.setup.layout import MAX_REPLICAS
+from quorumquake.cluster.tikv.setup.placement_rules import require_satisfiable, stores_for
 from quorumquake.cluster.tikv.setup.store_labels import labels_beside, location_keys
 from quorumquake.cluster.tikv.topology.sites import WantedSites
 from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.docker_options import MOST_MEMBERS
 from quorumquake.harness.config.image_names import TAG
 from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.config.placement import PlacementRules, Rule
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, printable
 
@@ -50,10 +51,15 @@ def resize(
     if chosen.get("zones"):
         deployment = _without_locations(deployment)
     placement = location_keys(laid_over(deployment.pd, pd_config))
+    rules: PlacementRules | None = chosen.get("placement-rules")
     if sites and not sites.are_invented:
         deployment = _in_sites(deployment, sites, placement)
-    asked = chosen.get("replicas") or (sites.voters if sites else value_at(pd_config, MAX_REPLICAS))
-    voters = sites.voters if sites else voters_in(deployment, pd_config)
+        chosen = {**chosen, "kv": chosen.get("kv") or len(deployment.stores)}
+    elif rules and not sites and not chosen.get("kv"):
+        deployment, stores = _for_rules(deployment, rules, placement, has_labels=not chosen.get("zones"))
+        chosen = {**chosen, "kv": stores}
+    voters = sites.voters if sites else rules.voters if rules else 0
+    asked = chosen.get("replicas") or voters or value_at(pd_config, MAX_REPLICAS)
     deployment = _with_replicas(deployment, asked, voters, chosen.get("kv"))
     replicas = value_at(deployment.pd, MAX_REPLICAS)
     deployment = _with_stores(deployment, chosen, replicas, placement)
@@ -111,17 +117,42 @@ def _in_sites(deployment: Deployment, sites: WantedSites, placement: tuple[list[
     return _with_other_stores(deployment, "each replica needs only one store", stores)
 
 
+def _for_rules(
+    deployment: Deployment, given: PlacementRules, placement: tuple[list[str], str], *, has_labels: bool
+) -> tuple[Deployment, int]:
+    """Keep a store for each replica of the rules, and a spare one. Also return the number of stores of the run."""
+    own = deployment.stores
+    wanted = max(given.replicas, min(len(own), given.replicas + 1))
+    if wanted >= len(own) or not has_labels or deployment.open_labels is not None:  # the harness invents the labels
+        return deployment, wanted
+    try:
+        require_satisfiable(given.rules, [store.labels for store in own])
+    except UsageError as error:
+        raise UsageError(f"{given}: {error}") from None
+
+    def candidates(rule: Rule) -> list[int]:
+        admitted = [store for store in own if rule.admits(store.labels)]
+        apart = (rule.location_labels, rule.isolation_level) if rule.location_labels else placement
+        best = [store for most in (rule.count, wanted) for store in _farthest_apart(admitted, most, *apart)]
+        return [id(store) for store in best]
+
+    needed = stores_for(given.rules, candidates) or []
+    spare = next(id(store) for store in (*_farthest_apart(own, wanted, *placement), *own) if id(store) not in needed)
+    stores = [store for store in own if id(store) in (*needed, spare)]
+    return _with_other_stores(deployment, f"{given} needs {given.replicas} stores, and one is spare", stores), wanted
+
+
 def _with_replicas(deployment: Deployment, asked: Any, voters: int, asked_stores: int | None) -> Deployment:
-    """Set ``max-replicas``. The ``voters`` of DR Auto-Sync, if any, count instead of the file's own value."""
+    """Set ``max-replicas``. The ``voters`` of sites or of rules, if any, count instead of the file's value."""
     own = value_at(deployment.pd, MAX_REPLICAS) or None
     possible = min(USUAL_REPLICAS, asked_stores or len(deployment.stores))
-    replicas = SERVERS["replicas"].type.read(asked or voters or own or possible, f"{deployment.file}: max-replicas")
+    replicas = SERVERS["replicas"].type.read(asked or own or possible, f"{deployment.file}: max-replicas")
     fields = {"pd": laid_over(deployment.pd, table_with(MAX_REPLICAS, replicas))}
     if replicas == (own or USUAL_REPLICAS):
         return replace(deployment, **fields)
     why = "an option wins" if asked else "each replica needs a store"
     if replicas == voters:
-        why = f"DR Auto-Sync has {voters} voters"
+        why = f"the placement rules have {voters} voters"
     return _changed(deployment, why, f"max-replicas = {replicas} instead of {own or USUAL_REPLICAS}", **fields)
 
 

@@ -15,7 +15,7 @@ from quorumquake.harness.config.docker_options import MOST_REPLICAS
 from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
 
 # --two-sites takes these where the files say nothing.
 _USUAL: Final = {"label-key": "site", "primary": "east", "dr": "west", "primary-replicas": 2, "dr-replicas": 1}
@@ -58,7 +58,6 @@ class WantedSites(NamedTuple):
     def assign(self, labels: Labels | None, stores: int) -> Labels:
         """Return the labels of the stores with their sites. Invented sites leave the other labels as they are."""
         labels = labels or Labels({f"kv{number}": {} for number in range(1, stores + 1)})
-        labels = replace(labels, zone_key="", zones={})
         if not self.are_invented:
             return labels
         settings = self.settings
@@ -69,16 +68,18 @@ class WantedSites(NamedTuple):
         return replace(labels, stores=with_sites, are_invented=True)
 
 
-def wanted_sites(chosen: Mapping[str, Any], pd_config: Table) -> WantedSites:
-    """Return the sites that the options and their files ask for. ``--topology`` must have been read.
+def wanted_sites(chosen: Mapping[str, Any], pd_config: Table) -> WantedSites | None:
+    """Return the sites that the options and their files ask for; None without any. ``--topology`` must have been read.
 
     Raises:
-        UsageError: nothing turns DR Auto-Sync on, one of its settings is wrong, or an option contradicts it.
+        UsageError: a disaster lacks DR Auto-Sync, one of its settings is wrong, or an option contradicts it.
     """
     topology: Deployment | None = chosen.get("topology") or None
     files = " and ".join(str(file) for file in (topology, chosen.get("pd-config")) if file)
     may_invent = bool(chosen.get("two-sites"))
     if not may_invent and not auto_sync.has_mode(topology, pd_config):
+        if not (asked := disaster_among(chosen.get("drill"))) or not asked.needs_sites:
+            return None
         others = ",".join(name for name, disaster in DISASTERS.items() if not disaster.needs_sites)
         raise UsageError(
             f"the loss of a site needs PD's replication-mode dr-auto-sync in {files or '--topology or --pd-config'}: "
@@ -88,11 +89,14 @@ def wanted_sites(chosen: Mapping[str, Any], pd_config: Table) -> WantedSites:
     try:
         _require_settings(settings)
     except UsageError as error:
-        raise UsageError(f"{files}: {error}") from None
+        raise UsageError(f"{files or '--set'}: {error}") from None
     voters = auto_sync.voters_of(settings)
     allowed = {"zones": (), "replicas": (voters,), "kv": (voters, voters + 1)}
     if wrong := [f"--{name}" for name, values in allowed.items() if chosen.get(name) and chosen[name] not in values]:
-        raise UsageError(f"DR Auto-Sync decides where the stores and the {voters} voters are: omit {listed(wrong)}")
+        off = "" if may_invent else f", or turn it off with --set pd.{auto_sync.MODE}=majority"
+        raise UsageError(
+            f"DR Auto-Sync decides where the stores and the {voters} voters are: omit {listed(wrong)}{off}"
+        )
     is_labelled = topology is not None and topology.open_labels is None
     if topology is not None and may_invent:
         is_labelled = any(settings["label-key"] in store.labels for store in topology.stores)
@@ -131,3 +135,13 @@ def sites_of(settings: dict[str, Any], labels: Labels, members: Sequence[Server]
     if len(first) - in_first < majority or len(second) == in_second or len(first + second) < len(site_of):
         raise UsageError("DR Auto-Sync needs most members of PD in its first site, and the others in its second one")
     return Sites(settings, first, second)
+
+
+def with_sites_as_zones(labels: Labels, sites: Sites) -> Labels:
+    """Return the labels with a zone for each site, so that faults can name its stores and its members of PD."""
+    zones = {
+        node: sites.settings[site].lower()
+        for site, nodes in (("primary", sites.first), ("dr", sites.second))
+        for node in nodes
+    }
+    return replace(labels, zone_key=sites.settings["label-key"], zones=zones)

@@ -59,7 +59,7 @@ class Course:
         self._workload = cast("Payments", run.workload)
         self._ruins = RuinedCluster(self._cluster)
         self._sites = self._cluster.layout.options.sites
-        self._states = run.watch if self._sites else None
+        self._states = run.watch if self._disaster.needs_sites else None
         self._near, self._far = self._sides()
         self._stack = contextlib.AsyncExitStack()
         self._tasks: list[asyncio.Task[NoReturn]] = []
@@ -69,9 +69,11 @@ class Course:
             self._workload.expect_disaster()
 
     def _sides(self) -> tuple[Sequence[str], Sequence[str]]:
-        """Return the nodes on both sides of the link. Without sites, these are a majority of stores, and the rest."""
-        if self._sites:
+        """Return the nodes on both sides of the link. Unless a site fails, these are most stores and the rest."""
+        if self._sites and self._disaster.needs_sites:
             return self._sites.first, self._sites.second
+        if self._sites:  # the first site has most voters of each region
+            return stores_among(self._sites.first), stores_among(self._sites.second)
         stores = stores_among(list(self._cluster.hosts))
         return stores[: len(stores) // 2 + 1], stores[len(stores) // 2 + 1 :]
 
@@ -123,7 +125,7 @@ class Course:
             raise
         self._run.watcher.say(title)
         if self._disaster.is_final:
-            gaps = await lacking_entries(self._far, watch, lookout) if self._sites else {}
+            gaps = await lacking_entries(self._far, watch, lookout) if self._states else {}
             ended = await self._lose_for_good(moment, gaps, recovery)
         else:
             ended = await self._lose_second_site(moment, recovery)
@@ -245,7 +247,7 @@ class Course:
                 if self._sites and self._states:
                     await forced.after_first_site(self._process, self._sites, self._states.sync_state)
                 else:
-                    await forced.after_majority(self._process, lost, self._far)
+                    await forced.after_majority(self._process, lost, self._far, self._sites)
             outcome = forced.outcome(self._clock.now())
         with runbook.step("Start the applications again"):
             assert self._run.workers is not None

@@ -15,7 +15,7 @@ from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
 from quorumquake.cluster.tikv.pd.api import PdError, PdRegion, until_pd
 from quorumquake.cluster.tikv.pd.recovery import RECOVERY_TIMEOUT_S, RecoveryApi
-from quorumquake.cluster.tikv.pd.two_sites import members_among, rules_of_survivors, stores_among
+from quorumquake.cluster.tikv.pd.two_sites import as_json, members_among, rules_of_survivors, stores_among
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
 from quorumquake.harness.config.deployment import Sites
@@ -77,12 +77,16 @@ class ForcedRecovery:
         """Return the entry that records the recovery point and the accounts without a guarantee."""
         return Recovered(now, self._point, self._origin, sorted(self._unvouched), self._first_ts, self._clock_ms)
 
-    async def after_majority(self, process: Process, lost: Sequence[str], survivors: Sequence[str]) -> None:
+    async def after_majority(
+        self, process: Process, lost: Sequence[str], survivors: Sequence[str], sites: Sites | None
+    ) -> None:
         """Recover from the loss of these stores. ``process`` must have started before the disaster."""
         await self._choose_point(process, survivors)
         with self._step("List the lost stores", "pd-ctl store", _UNSAFE_RECOVERY):
             stores = await retry(self._api.stores, PdError, _CALL_S, 1)
         ids = [store.id for store in stores if self._cluster.servers.name_at(store.address) in lost]
+        if sites:
+            await self._leave_first_site(sites)
         await self._recover_regions(ids)
         await self._flash_back()
 
@@ -97,13 +101,7 @@ class ForcedRecovery:
             await self._ruins.kill(sites.second)
             self._ruins.give_up(members_among(sites.second)[1:])
         await self._rebuild_pd(member)
-        rules = rules_of_survivors(sites)
-        bundle = json.dumps([{"group_id": "pd", "rules": rules}])
-        save = f"echo '{bundle}' > rules.json && pd-ctl config placement-rules rule-bundle save --in=rules.json"
-        with self._step("Place all replicas in the second site", save):
-            await retry(partial(self._api.replace_rules, rules), PdError, _CALL_S, 0.5)
-        with self._step("End DR Auto-Sync", "pd-ctl config set replication-mode majority"):
-            await retry(self._api.end_auto_sync, PdError, _CALL_S, 0.5)
+        await self._leave_first_site(sites)
         with self._step(f"Start {listed(stores)}, and wait until PD lists them all", "tikv-server --pd-endpoints=..."):
             await self._ruins.restart(stores)
             known = await until_pd(self._api.stores, lambda found: len(found) == len(stores), _CALL_S)
@@ -111,6 +109,15 @@ class ForcedRecovery:
                 raise EnvironmentFailure(f"PD lists {len(known or ())} of them after {_CALL_S:g} s")
         await self._recover_regions(())
         await self._flash_back()
+
+    async def _leave_first_site(self, sites: Sites) -> None:
+        rules = as_json(rules_of_survivors(sites))
+        bundle = json.dumps([{"group_id": "pd", "rules": rules}])
+        save = f"echo '{bundle}' > rules.json && pd-ctl config placement-rules rule-bundle save --in=rules.json"
+        with self._step("Place all replicas in the second site", save):
+            await retry(partial(self._api.replace_rules, rules), PdError, _CALL_S, 0.5)
+        with self._step("End DR Auto-Sync", "pd-ctl config set replication-mode majority"):
+            await retry(self._api.end_auto_sync, PdError, _CALL_S, 0.5)
 
     async def _choose_point(self, process: Process, survivors: Sequence[str]) -> None:
         """Read the timestamp for the flashback now: a restart resets it, and the recovery moves it past lost writes."""

@@ -9,7 +9,7 @@ from quorumquake.cluster.api.backups import FLUSH_MS
 from quorumquake.harness.config.command_options import OF_DISASTERS
 from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.text import count, escaped, listed
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.feature import ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.records.drill.disasters import DISASTERS, Disaster, PreludeStep, disaster_among
@@ -50,22 +50,6 @@ def prelude_of(spec: RunOptions, disaster: Disaster) -> list[PreludeStep]:
     """Return the steps before a disaster."""
     usual = _AHEAD if disaster.hits == "first site" else ()
     return [PreludeStep.read(text) for text in (usual if spec.prelude is None else spec.prelude)]
-
-
-def notes(spec: RunOptions) -> list[str]:
-    """Return the sites of the cluster and their placement rules, for the user."""
-    if not spec.docker or not (sites := spec.docker.sites):
-        return []
-    from quorumquake.cluster.tikv.pd.two_sites import rules_of  # noqa: PLC0415 (a check loads nothing of TiKV)
-
-    settings = sites.settings
-    nodes = f"{listed(sites.first)} in {settings['primary']}; {listed(sites.second)} in {settings['dr']}"
-    rules = [
-        f"  {count(rule['count'], rule['role'])} where {constraint['key']} is {constraint['values'][0]}"
-        for rule in rules_of(sites)
-        for constraint in rule["label_constraints"]
-    ]
-    return [escaped(f"DR Auto-Sync: {nodes}"), "\n".join(["placement rules for each region:", *map(escaped, rules)])]
 
 
 def refuse(spec: RunSpec, workload: Payments) -> None:

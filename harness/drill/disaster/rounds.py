@@ -96,7 +96,9 @@ class Disasters(DeepRun):
         }
         if "link-down" in disaster.options:
             options["link-down"] = f"{stream.choice(_SHORT_S[1:])}s"
-        if not disaster.needs_sites and turn.given.keys().isdisjoint(("topology", "replicas", "pd-config")):
+        if not disaster.needs_sites and turn.given.keys().isdisjoint(
+            ("topology", "replicas", "pd-config", "placement-rules")
+        ):
             options["kv"] = stream.choice(_STORES)
         drawn = {option: value for option, value in options.items() if option not in turn.given}
         return Recipe(Payments.name, stream.below(2**32), (), drawn, theme=name)

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from quorumquake.harness.core.text import listed
 
-WITH_SETTINGS: Final = ("topology", "kv-config", "pd-config", "set")
+WITH_SETTINGS: Final = ("topology", "kv-config", "pd-config", "set", "placement-rules", "pd-priorities")
 WITH_STORE_SETTINGS: Final = ("topology", "kv-config", "set")
-WITH_REPLICAS: Final = ("topology", "kv", "pd-config")  # they decide how many replicas there are
+WITH_REPLICAS: Final = ("topology", "kv", "pd-config", "placement-rules")  # they decide how many replicas there are
 _OF_OPTIONS: Final = {
     "rounds with small limits": WITH_SETTINGS,
     "rounds with another API version": WITH_STORE_SETTINGS,

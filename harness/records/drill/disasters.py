@@ -47,8 +47,7 @@ class Disaster(NamedTuple):
     def options(self) -> tuple[str, ...]:
         """The options of disasters that have an effect on this one."""
         own = {
-            "second site": ("two-sites",),
-            "first site": ("two-sites", "link-down"),
+            "first site": ("link-down",),
             "majority": ("link-down", "flashback"),
         }
         return ("prelude", "short-timers", *own.get(self.hits, ()))

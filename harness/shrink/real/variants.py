@@ -37,7 +37,7 @@ from quorumquake.workloads.parts.registry import make_workload
 _INHERITED: Final = (
     *("seed", "concurrency", "rate", "workload-opt", "nemesis-interval", "lease-step", "upgrade-to"),
     *("locks", "commit", "read-from", "staleness", "value-size", "deep", "vary-settings", "api-version"),
-    *("model", "readback", "client-anomalies", "zones", "round-trips", "client-zone", "preload"),
+    *("model", "readback", "client-anomalies", "zones", "round-trips", "client-zone", "preload", "two-sites"),
     *CLIENT,  # a stored run has only placeholders for commands
 )
 # The modes of transactions that ``mixed`` stands for, the plainest first.

@@ -7,7 +7,6 @@ import pytest
 
 from quorumquake.cluster.tikv.pd.two_sites import rules_of
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
-from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -48,9 +47,7 @@ def settings_of(spec, node, role):
 
 
 def roles(spec):
-    return [
-        (rule["label_constraints"][0]["values"], rule["role"], rule["count"]) for rule in rules_of(spec.docker.sites)
-    ]
+    return [(rule.label_constraints[0].values, rule.role, rule.count) for rule in rules_of(spec.docker.sites)]
 
 
 def test_a_topology_gives_the_sites_the_rules_and_the_mode(spec_with):
@@ -60,19 +57,11 @@ def test_a_topology_gives_the_sites_the_rules_and_the_mode(spec_with):
     mode = settings_of(spec, "pd1", "pd")["replication-mode"]
     assert (mode["replication-mode"], mode["dr-auto-sync"]["wait-store-timeout"]) == ("dr-auto-sync", "30s")
     assert settings_of(spec, "kv4", "tikv")["server"]["labels"] == {"site": "west", "host": "w2"}
-    assert not any("does not test" in note for note in ClusterSetup(spec.docker, RunNeeds()).notes())
 
 
 def test_a_second_site_without_a_spare_store_has_no_learner(spec_with):
     spec = spec_with(TWO_SITES[: TWO_SITES.index("  - host: 192.0.2.22")])
     assert roles(spec) == [(["east"], "voter", 2), (["west"], "follower", 1)]
-
-
-@pytest.mark.parametrize("failure", ["store-dies", "majority-lost"])
-def test_other_runs_drop_the_mode_and_say_so(spec_with, failure):
-    spec = spec_with(TWO_SITES, failure)
-    assert "replication-mode" not in settings_of(spec, "pd1", "pd")
-    assert any("does not test" in note for note in ClusterSetup(spec.docker, RunNeeds()).notes())
 
 
 @pytest.mark.parametrize(
@@ -116,8 +105,7 @@ def test_a_saved_scenario_gives_the_same_sites(spec_with, tmp_path, capsys):
     [
         ("--only majority-lost", "--cluster docker"),
         ("--only first-site-lost --cluster docker", "--two-sites"),
-        ("--only store-dies --cluster docker --two-sites", "is for a disaster"),
-        ("--only majority-lost --cluster docker --two-sites", "no effect"),
+        ("--only store-dies --cluster docker --link-down 3s", "is for a disaster"),
         ("--only cluster-lost --cluster docker --flashback pd", "no effect"),
         ("--only first-site-lost --cluster docker --two-sites --kv 5", "--kv"),
         ("--only majority-lost --cluster docker --kv 2", "3 stores"),
@@ -140,9 +128,9 @@ def test_each_disaster_gets_a_run_with_only_its_own_options():
     planned = PlannedDrill({"only": only, "two-sites": True, "flashback": "pd", "repeat": 2, **IN_DOCKER}, ())
     found = [(part.drill, part.two_sites, part.flashback) for part in planned.parts]
     assert found == [
-        (("pd-dies", "store-dies"), False, None),
+        (("pd-dies", "store-dies"), True, None),
         (("second-site-lost",), True, None),
-        (("majority-lost",), False, "pd"),
+        (("majority-lost",), True, "pd"),
     ]
     assert len(planned.specs) == 6
 

@@ -13,6 +13,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.harness.run.servers import servers_of
+from quorumquake.nemesis.situation import Topology
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 
@@ -28,8 +30,7 @@ def spec_of(topology="", failure="first-site-lost", **options):
 
 
 def rules(spec):
-    found = rules_of(spec.docker.sites)
-    return [(rule["label_constraints"][0]["values"][0], rule["role"], rule["count"]) for rule in found]
+    return [(rule.label_constraints[0].values[0], rule.role, rule.count) for rule in rules_of(spec.docker.sites)]
 
 
 def labels(spec, key):
@@ -71,13 +72,11 @@ def test_each_key_in_the_file_of_pd_wins_over_the_topology(tmp_path):
         spec_of("five-voters.yaml", pd_config=own)
 
 
-@pytest.mark.parametrize(("topology", "replicas"), [("sites.yaml", 5), ("", 3)])
-def test_other_rows_drop_the_mode_in_the_file_of_pd(topology, replicas):
+@pytest.mark.parametrize("topology", ["sites.yaml", ""])
+def test_other_rows_keep_the_mode_in_the_file_of_pd(topology):
     spec = spec_of(topology, "store-dies", pd_config=PD)
-    assert settings(spec)["replication-mode"]["replication-mode"] == "majority"
-    assert settings(spec).get("replication", {}).get("max-replicas", 3) == replicas
-    assert "does not test the DR Auto-Sync" in notes(spec)
-    assert ("3 replicas instead of 5" in notes(spec)) == (replicas == 3)
+    assert settings(spec)["replication-mode"]["replication-mode"] == "dr-auto-sync"
+    assert (rules(spec), settings(spec)["replication"]["max-replicas"]) == (THREE_AND_TWO, 5)
 
 
 @pytest.mark.parametrize("two_sites", [False, True])
@@ -88,10 +87,30 @@ def test_the_stores_of_a_manifest_get_the_sites_that_it_names(two_sites):
 
 
 @pytest.mark.parametrize("failure", ["zone-lost", "majority-lost"])
-def test_other_rows_keep_the_number_of_voters(failure):
+def test_other_rows_keep_the_sites_of_a_topology(failure):
     spec = spec_of("five-voters.yaml", failure)
     assert (spec.docker.kv, settings(spec)["replication"]["max-replicas"]) == (6, 5)
-    assert "second-site-lost, second-site-cut-off, first-site-lost and first-site-cut-off" in notes(spec)
+    assert rules(spec) == THREE_AND_TWO
+    assert "3 voters where site is north" in notes(spec)
+
+
+def test_any_run_and_a_kept_cluster_have_the_sites_unless_a_setting_ends_the_mode():
+    given = {"cluster": "docker", "client": "client-go", "topology": FILES / "five-voters.yaml"}
+    assert rules(make_spec("bank", deep=True, **given)) == THREE_AND_TWO
+    assert servers_of({"topology": str(given["topology"])}, {}).sites.second == ("pd3", "kv4", "kv5", "kv6")
+    assert make_spec("bank", set=["pd.replication-mode.replication-mode=majority"], **given).docker.sites is None
+
+
+def test_faults_can_name_the_sites_and_the_labels_of_members(tmp_path):
+    text = (FILES / "five-voters.yaml").read_text().replace("192.0.2.1\n", "192.0.2.11\n")
+    (tmp_path / "own.yaml").write_text(text)
+    places = Topology.of(plan_run(spec_of(tmp_path / "own.yaml", "store-dies")).cluster.nodes, (), ()).places
+    assert (places["site=south"], places["host=h11"]) == (("pd3", "kv4", "kv5", "kv6"), ("pd1", "kv1"))
+
+
+def test_no_fault_moves_a_replica_out_of_its_site():
+    plan = plan_run(make_spec("bank", cluster="docker", client="client-go", two_sites=True, time_limit="20m", seed=1))
+    assert not {"region-transfer", "store-replacement"} & {fault.kind for fault in plan.schedule.faults}
 
 
 def test_a_topology_without_sites_is_told_the_other_disasters_and_can_get_two_sites():

@@ -69,7 +69,7 @@ def test_the_run_waits_until_pd_has_spread_the_replicas(at_first):
 
     api = SimpleNamespace(location_keys=["zone", "host"], regions=regions, stores=lambda: asyncio.sleep(0, all_stores))
     api.replicas = lambda: asyncio.sleep(0, 3)
-    options = SimpleNamespace(labels=Labels({}, api.location_keys, zone_key="zone"), sites=None)
+    options = SimpleNamespace(labels=Labels({}, api.location_keys, zone_key="zone"), has_rules=False)
     facts = asyncio.run(labelled.wait_for_spread(api, options, print))
     assert facts == {"replicas_in_zones": {"1, 1, 1": 1}}
 
