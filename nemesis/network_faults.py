@@ -6,7 +6,7 @@ what makes such a leader dangerous. Only a scenario can name links by two sides 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -20,8 +20,17 @@ from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.effects import Dead, Degraded, Severed
 from quorumquake.nemesis.fault import MIDDLE_MS, Injection, LastingFault, Parameter
 from quorumquake.nemesis.process_faults import Kill
-from quorumquake.nemesis.sides import OTHERS, complete_sides, describe_sides, has_sides, inject_between, prepare_links
-from quorumquake.nemesis.situation import PD, Situation, Topology
+from quorumquake.nemesis.shapes import cut_of, cuts_a_link, draw_side
+from quorumquake.nemesis.sides import (
+    ARROWS,
+    OTHERS,
+    complete_sides,
+    describe_sides,
+    has_sides,
+    inject_between,
+    prepare_links,
+)
+from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import (
     FaultParams,
     WeightedAims,
@@ -67,10 +76,10 @@ class Partition(LastingFault):
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a shape and the nodes on one side of it."""
         shape = draw_weighted(stream, SHAPES)
-        if not _cuts_a_link(shape, topology):
+        if not cuts_a_link(shape, topology):
             shape = "alone"
         if shape not in SINGLE_NODE:
-            return {"shape": shape, "on": shape, "nodes": _draw_side(stream, topology, shape)}
+            return {"shape": shape, "on": shape, "nodes": draw_side(stream, topology, shape)}
         lost = {"lost": stream.choice(("in", "out"))} if shape == "one-way" else {}
         return {"shape": shape, **lost, **draw_targets(stream, topology, SINGLE_NODE[shape])}
 
@@ -81,7 +90,7 @@ class Partition(LastingFault):
                 raise UsageError("to and direction replace shape and lost: give only one of the two forms")
             return self.with_parameters(given, topology, complete_sides(given, topology))
         shape = choice(*dict(SHAPES)).read(given.get("shape", "alone"), "shape")
-        if not _cuts_a_link(shape, topology):
+        if not cuts_a_link(shape, topology):
             raise UsageError(f"the cluster has too few servers for the shape {shape}")
         lost = {"lost": choice("in", "out").read(given.get("lost", "in"), "lost")} if shape == "one-way" else {}
         if shape in SINGLE_NODE:
@@ -129,54 +138,7 @@ class Partition(LastingFault):
         if plan["shape"] in ("ring", "bridge"):  # they cut only links between their own nodes
             return link_words(cut_of(plan, plan["nodes"], Topology((), ())).links)
         other = "the other stores" if plan["shape"] == "from-stores" else OTHERS
-        return describe_sides({**plan, "direction": plan.get("lost", "both")}, other)
-
-
-def _cuts_a_link(shape: str, topology: Topology) -> bool:
-    """Return whether the cluster has enough servers for a network partition of this shape, such as ``ring``."""
-    if shape == "from-stores":
-        return len(topology.stores) > 1
-    if shape == "minority" and not topology.pds:
-        return any(len(nodes) > 2 for nodes in topology.roles.values())
-    return len(topology.servers) >= {"ring": 4, "bridge": 3}.get(shape, 2)
-
-
-def _draw_side(stream: Stream, topology: Topology, shape: str) -> list[str]:
-    if shape == "minority":
-        groups = [nodes for role, nodes in topology.roles.items() if role != PD]
-        side = [node for nodes in groups for node in stream.sample(nodes, (len(nodes) - 1) // 2)]
-        return sorted([*side, stream.choice(topology.pds)] if topology.pds else side)
-    order = stream.shuffle(topology.servers)
-    return sorted(order[: len(order) // 2]) if shape == "halves" else order
-
-
-def cut_of(plan: FaultParams, targets: Sequence[str], topology: Topology) -> Cut:
-    """The links that a partition of this shape around ``targets`` cuts."""
-    rest = [node for node in topology.servers if node not in targets]
-    match plan["shape"]:
-        case "from-stores":
-            return Cut.between(targets, [node for node in rest if node in topology.stores])
-        case "one-way":
-            return Cut.one_way(rest, targets) if plan["lost"] == "in" else Cut.one_way(targets, rest)
-        case "ring":
-            return _ring(targets)
-        case "bridge":
-            middle = len(targets) // 2
-            return Cut.between(targets[:middle], targets[middle + 1 :])
-    return Cut.between(targets, rest)
-
-
-def _ring(order: Sequence[str]) -> Cut:
-    """Connect each node only to its nearest neighbours on both sides, just enough for a majority, as Jepsen does."""
-    count = len(order)
-    reach = -(-(count // 2) // 2)
-    pairs = [
-        (order[a], order[b])
-        for a in range(count)
-        for b in range(count)
-        if min((a - b) % count, (b - a) % count) > reach
-    ]
-    return Cut(tuple(pairs))
+        return f"{ARROWS[plan.get('lost', 'both')]} {other}"
 
 
 LOSSES_PPM = (1_000, 5_000, 10_000, 20_000, 50_000)
@@ -223,7 +185,7 @@ class _Degrading(LastingFault):
 
     def describe_links(self, plan: FaultParams) -> str:
         """Return the links that the plan degrades, in words."""
-        return describe_sides(plan) if has_sides(plan) else "to all servers and clients"
+        return describe_sides(plan) if has_sides(plan) else "with all servers and clients"
 
 
 def _degradation(plan: FaultParams) -> Degradation:

@@ -145,7 +145,9 @@ def describe_fault(fault: PlannedFault) -> str:
     details = [f"{name} {_text(value)}" for name, value in fault.plan.items() if name not in _OF_TARGETS]
     if fault.kind in FAULTS and (links := FAULTS[fault.kind].describe_links(fault.plan)):
         details.append(f"links {links}")
-    if "on" in fault.plan:
+    if "direction" in fault.plan:  # the links name the targets
+        details.insert(0, details.pop())
+    elif "on" in fault.plan:
         details.insert(0, describe_targets(fault.plan))
     elif "key" in fault.plan:
         details.insert(0, f"key {fault.plan['key']}")

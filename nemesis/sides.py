@@ -43,7 +43,7 @@ from quorumquake.nemesis.targets import (
 )
 
 OTHERS: Final = "all other servers"
-_ARROWS: Final = {"both": "<->", "out": "->", "in": "<-"}
+ARROWS: Final = {"both": "<->", "out": "->", "in": "<-"}
 _REVERSE: Final = {"both": "both", "out": "in", "in": "out"}
 
 
@@ -58,7 +58,7 @@ def complete_sides(given: Mapping[str, Any], topology: Topology) -> FaultParams:
     Raises:
         UsageError: a side has no nodes, or there is no link between the sides.
     """
-    direction = choice(*_ARROWS).read(given.get("direction", "both"), "direction")
+    direction = choice(*ARROWS).read(given.get("direction", "both"), "direction")
     if given.get("on") in (CLIENTS, [CLIENTS]):
         other, _ = complete_side(given.get("to", "all"), topology, clients=True, key="to")
         given, direction = {**given, "on": other, "to": CLIENTS}, _REVERSE[direction]
@@ -123,13 +123,13 @@ def _find_other_side(plan: FaultParams, situation: Situation, taken: Sequence[st
         return find_side(plan["to"], situation, key=key)
 
 
-def describe_sides(plan: FaultParams, others: str = OTHERS) -> str:
-    """Return the links of a plan in words. ``others`` is the second side of a plan without one."""
+def describe_sides(plan: FaultParams) -> str:
+    """Return the links of a plan in words. A side that is chosen when the fault begins says so."""
     first = _side_words(plan["on"], plan["nodes"], plan)
-    second = _side_words(plan["to"], plan["to_nodes"], plan) if "to" in plan else others
+    second = _side_words(plan["to"], plan["to_nodes"], plan) if "to" in plan else OTHERS
     if first == ", ".join(plan["nodes"]) and second == ", ".join(plan.get("to_nodes", ())):
         return link_words(usual_links(plan, ()).links)
-    return f"{first} {_ARROWS[plan['direction']]} {second}"
+    return f"{first} {ARROWS[plan['direction']]} {second}"
 
 
 def _side_words(side: str, nodes: Sequence[str], plan: FaultParams) -> str:
@@ -143,7 +143,7 @@ def _side_words(side: str, nodes: Sequence[str], plan: FaultParams) -> str:
 
 def _is_fixed(entry: str) -> bool:
     """Return whether an entry of a side is a word or a label that stands for the same nodes at any time."""
-    return entry in ("one", "some", "halves", "minority", "majority", "stores", "pds", "all") or "=" in entry
+    return entry in ("one", "some", "minority", "majority", "stores", "pds", "all") or "=" in entry
 
 
 def prepare_links(plan: FaultParams, cluster: Cluster, how: Degradation | None) -> None:

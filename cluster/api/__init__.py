@@ -5,4 +5,5 @@
 from quorumquake.cluster.api.cluster import *
 from quorumquake.cluster.api.combined import CombinedFaults as CombinedFaults
 from quorumquake.cluster.api.faults import *
+from quorumquake.cluster.api.links import *
 from quorumquake.cluster.api.store import *

@@ -22,7 +22,8 @@ from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host, ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
-from quorumquake.cluster.linux.network import NodeNetworks, TryCommands
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.linux.network_tools import TryCommands
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.history.server_exits import ServerExit

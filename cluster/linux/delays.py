@@ -19,7 +19,8 @@ from quorumquake.cluster.api import CLIENTS, QUEUED_DELAY, Cut, Degradation, Evi
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delay_queue import OTHERS, DelayProcess, read_table, write_table
 from quorumquake.cluster.linux.machine import Machine, SharesSockets
-from quorumquake.cluster.linux.network import PEERS, NodeNetworks
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.linux.network_state import PEERS
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.system.aio import all_of
@@ -87,7 +88,7 @@ class Delays:
             present = [node.name for node in self._nodes()]
             others = [CLIENTS, *[name for name in present if name not in nodes][:PEERS]]
             links = [(other, name) for name in nodes if name in present for other in others]
-            delayed = await self.measure([link for link in links if not self._networks.is_cut(link)])
+            delayed = await self.measure([link for link in links if not self._networks.state.is_cut(link)])
         if not has_rest:
             return delayed
         evidence = await self._degrade_otherwise(nodes, rest)
@@ -116,7 +117,7 @@ class Delays:
             return await self._networks.verify_links(cut, how, lambda link: self._one_way_ms(*link) * MILLISECOND)
 
     def _late_ms(self, source: str, target: str) -> int:
-        return -(-self._networks.link_faults.of((source, target)).delay_ns // MILLISECOND)
+        return -(-self._networks.state.link_faults.of((source, target)).delay_ns // MILLISECOND)
 
     def _one_way_ms(self, source: str, target: str) -> int:
         """Return how long the packets of a link between two nodes wait: for the distance, and for all faults."""
@@ -213,7 +214,7 @@ class Delays:
         async with self._lock:
             self._zones = None
             self._slow_ms = {}
-            self._networks.link_faults = LinkFaults()
+            self._networks.state.link_faults = LinkFaults()
             try:
                 await all_of(write_table(node, {}) for node in self._nodes())
             except EnvironmentFailure as failure:

@@ -10,57 +10,27 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from itertools import product
 from typing import Any, ClassVar, Final
-
-import msgspec
 
 from quorumquake.cluster.api import (
     ASPECTS,
-    LINK_RATE,
-    QUEUED_DELAY,
-    SILENCE,
     Capability,
     Cut,
     Degradation,
     Evidence,
     Link,
-    LinkFaults,
 )
 from quorumquake.cluster.linux import netfilter, shaping
 from quorumquake.cluster.linux.degradation_proof import measure_degradation, measure_links
-from quorumquake.cluster.linux.links import CUT_S, LinkResult, probe_links, share_sockets
-from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine
+from quorumquake.cluster.linux.links import CUT_S, LinkResult, probe_links
+from quorumquake.cluster.linux.machine import Machine
+from quorumquake.cluster.linux.network_state import NetworkState
+from quorumquake.cluster.linux.network_tools import TryCommands, try_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.system.aio import all_of
 
-TryCommands = Callable[[Sequence[Sequence[str]]], list[CommandResult]]
-
-PEERS: Final = 4  # the number of other nodes to measure with
-_MOST_LOSS_PPM: Final = 500_000  # of a link that a probe still finds open
 _SECOND_ATTEMPT: Final = 4  # is this much longer, because queues may still have held packets in the first
-
-# What each aspect needs: commands that must work in an empty namespace, and the kernel's feature behind them.
-_QDISC: Final = ("tc", "qdisc", "replace", "dev", "lo", "root")
-_DROP: Final = ("iptables", "-A", "INPUT", "-j", "DROP")
-_CUTS: Final = (("iptables-save", "-t", "filter"), ("iptables-restore", "--version"), _DROP)
-_NETEM: Final = ((*_QDISC, "netem", "delay", "1ms"),)
-_TBF: Final = (*_QDISC, "tbf", "rate", "1mbit", "burst", "4kb", "latency", "1ms")
-_SORTING: Final = (
-    (*_QDISC, "handle", "1:", "htb"),
-    ("tc", "filter", "add", "dev", "lo", "parent", "1:", "protocol", "ip", "u32", "match", "ip", "dst", "127.0.0.2"),
-)
-_NEEDED: Final[Mapping[str, tuple[Sequence[Sequence[str]], str]]] = {
-    "partition": (_CUTS, ""),
-    "loss": ((*_CUTS, (*_DROP, "-m", "statistic", "--mode", "random", "--probability", "0.5")), ""),
-    "delay": (_NETEM, "netem"),
-    "duplicate": (_NETEM, "netem"),
-    "reorder": (_NETEM, "netem"),
-    "rate": ((_TBF,), "tbf"),
-    LINK_RATE: ((_TBF, *_SORTING), "tbf, htb or u32"),
-    QUEUED_DELAY: ((("iptables", "-t", "mangle", "-A", "INPUT", "-j", "NFQUEUE", "--queue-bypass"),), "NFQUEUE"),
-}
 
 
 class NodeNetworks:
@@ -73,7 +43,7 @@ class NodeNetworks:
 
     Attributes:
         cut_s: a cut is verified if nothing arrives for this long.
-        link_faults: the degradations of single links. ``delays.py`` provides their delay.
+        state: the faults that should be in force.
     """
 
     cut_s: ClassVar[float] = CUT_S
@@ -82,9 +52,7 @@ class NodeNetworks:
         self._nodes = nodes
         self._try_commands = try_commands
         self._lock = asyncio.Lock()
-        self._cuts: dict[Cut, None] = {}
-        self._degraded: dict[str, Degradation] = {}
-        self.link_faults = LinkFaults()
+        self.state = NetworkState()
 
     def capabilities(self) -> dict[str, Capability]:
         """Whether ``partition``, ``degrade`` and each of its aspects work on this machine, and why not.
@@ -95,20 +63,7 @@ class NodeNetworks:
 
     @functools.cached_property
     def _capabilities(self) -> dict[str, Capability]:
-        commands = list(dict.fromkeys(command for needed, _ in _NEEDED.values() for command in needed))
-        try:
-            tried = self._try_commands(commands) if self._try_commands else [CommandResult(0, "", "")] * len(commands)
-        except EnvironmentFailure as failure:
-            return dict.fromkeys(("degrade", *_NEEDED), Capability(False, str(failure)))
-        results = dict(zip(commands, tried, strict=True))
-        reasons = {name: _why_unavailable(needed, feature, results) for name, (needed, feature) in _NEEDED.items()}
-        if not share_sockets(self._nodes()):
-            reasons |= dict.fromkeys(
-                (*ASPECTS, QUEUED_DELAY, LINK_RATE), "the harness cannot measure it on these nodes"
-            )
-        aspects = [reasons[aspect] for aspect in ASPECTS]
-        reasons["degrade"] = "" if "" in aspects else "; ".join(dict.fromkeys(aspects))
-        return {name: Capability.unless(reason) for name, reason in reasons.items()}
+        return try_capabilities(self._nodes, self._try_commands)
 
     async def partition(self, cut: Cut) -> Evidence:
         """Cut these links, in addition to other cuts in force.
@@ -125,7 +80,7 @@ class NodeNetworks:
             nodes = self._by_name()
             links = _existing(cut, nodes)
             before = await self._probe(nodes, links)
-            self._cuts[cut] = None
+            self.state.cuts[cut] = None
             await self._apply(nodes, {target for _, target in links})
             evidence = await self._verify_cut(nodes, links, self.cut_s)
             if not evidence.verified:
@@ -146,13 +101,13 @@ class NodeNetworks:
         async with self._lock:
             nodes = self._by_name()
             links = _existing(cut, nodes)
-            during = await self._probe(nodes, links) if cut in self._cuts else {}
+            during = await self._probe(nodes, links) if cut in self.state.cuts else {}
             dropped = await self._dropped(nodes, links)
-            self._cuts.pop(cut, None)
+            self.state.cuts.pop(cut, None)
             await self._apply(nodes, {target for _, target in links})
-            held = [link for link in links if link in self._cut_links()]
+            held = [link for link in links if link in self.state.cut_links()]
             after = await self._probe(nodes, links)
-            silent = [_text(link) for link in links if self._must_carry(link) and after[link].is_silent]
+            silent = [_text(link) for link in links if self.state.must_carry(link) and after[link].is_silent]
             wrong = [_text(link) for link in held if after[link].is_open]
             measured: dict[str, Any] = {"links": len(links)} | ({"during": _summary(during)} if during else {})
             measured |= {"dropped": sum(dropped.values()), "after": _summary(after), "silent": silent}
@@ -161,8 +116,8 @@ class NodeNetworks:
 
     async def _verify_cut(self, nodes: Mapping[str, Machine], links: Sequence[Link], cut_s: float) -> Evidence:
         """Show that links are cut, and that their reverse links and some others are open."""
-        reverse, spared = self._links_beside(nodes, links)
-        cut_s += max((self.link_faults.of(link).delay_ns for link in links), default=0) / SECOND
+        reverse, spared = self.state.links_beside(nodes, links)
+        cut_s += max((self.state.link_faults.of(link).delay_ns for link in links), default=0) / SECOND
         dropped = await self._dropped(nodes, links)
         results = await self._probe(nodes, [*links, *reverse, *spared], cut_s)
         caught = {link: count - dropped[link] for link, count in (await self._dropped(nodes, links)).items()}
@@ -175,34 +130,10 @@ class NodeNetworks:
         is_cut = bool(links) and not carrying and all(count > 0 for count in caught.values())
         return Evidence(is_cut and not any(results[link].is_silent for link in (*reverse, *spared)), measured)
 
-    def _links_beside(self, nodes: Mapping[str, Machine], links: Sequence[Link]) -> tuple[list[Link], list[Link]]:
-        """Return the links that a fault on ``links`` must spare: their reverse ones, and some to their destinations."""
-        reverse = [(b, a) for a, b in links if (b, a) not in links and self._must_carry((b, a))]
-        others = product(
-            [name for name in nodes if name not in self._degraded], dict.fromkeys(target for _, target in links)
-        )
-        named = {*links, *reverse}
-        spared = [(a, b) for a, b in others if a != b and (a, b) not in named and self._must_carry((a, b))]
-        return reverse, spared[:PEERS]
-
-    def _must_carry(self, link: Link) -> bool:
-        """Whether a probe gets over this link in time, in spite of all faults in force."""
-        how = self.link_faults.of(link)
-        return (
-            link not in self._cut_links() and how.loss_ppm <= _MOST_LOSS_PPM and how.delay_ns <= SECOND and not how.kbit
-        )
-
-    def is_cut(self, link: Link) -> bool:
-        """Whether a cut in force drops the messages of this link in either direction."""
-        return not self._cut_links().isdisjoint((link, link[::-1]))
-
-    def _cut_links(self) -> set[Link]:
-        return {link for cut in self._cuts for link in cut.links}
-
     async def _probe(
         self, nodes: Mapping[str, Machine], links: Sequence[Link], cut_s: float | None = None
     ) -> dict[Link, LinkResult]:
-        return await probe_links(nodes, links, self._cut_links(), cut_s or self.cut_s)
+        return await probe_links(nodes, links, self.state.cut_links(), cut_s or self.cut_s)
 
     async def _dropped(self, nodes: Mapping[str, Machine], links: Sequence[Link]) -> dict[Link, int]:
         """For each link, the number of packets that its rule has caught."""
@@ -229,13 +160,13 @@ class NodeNetworks:
             present = self._by_name()
             named = [name for name in nodes if name in present]
             for name in nodes:
-                self._degraded.pop(name, None)
+                self.state.degraded.pop(name, None)
                 if how != Degradation():
-                    self._degraded[name] = how
+                    self.state.degraded[name] = how
             await self._apply(present, present)
             await self._shape(present, named)
             reports = [found[shaping.OTHERS] for found in (await self._disciplines(present, named)).values()]
-            evidence = await measure_degradation(present, self._links_to_measure(present, named), named, how)
+            evidence = await measure_degradation(present, self.state.links_to_measure(present, named), named, how)
             kind = (shaping.discipline(how) or [""])[0]
             shaped = all(each.get("kind", "") == kind and shaping.rate_kbit(each) == how.kbit for each in reports)
             absent = [name for name in nodes if name not in present]
@@ -248,7 +179,7 @@ class NodeNetworks:
         async with self._lock:
             nodes = self._by_name()
             links = _existing(cut, nodes)
-            self.link_faults.switch(cut, how, on=on)
+            self.state.link_faults.switch(cut, how, on=on)
             if how.loss_ppm:
                 await self._apply(nodes, {target for _, target in links})
             if how.kbit:
@@ -263,8 +194,8 @@ class NodeNetworks:
         async with self._lock:
             nodes = self._by_name()
             links = _existing(cut, nodes)
-            reverse, spared = self._links_beside(nodes, links)
-            planned = {link: self._planned(link, queued_ns(link)) for link in (*links, *reverse, *spared)}
+            reverse, spared = self.state.links_beside(nodes, links)
+            planned = {link: self.state.planned(link, queued_ns(link)) for link in (*links, *reverse, *spared)}
             groups = {"named": links, "reverse": reverse, "spared": spared}
             evidence = await measure_links(nodes, groups, planned, how)
             if not evidence.verified:
@@ -273,14 +204,6 @@ class NodeNetworks:
                 rates = await self._verify_rates(nodes, links)
                 evidence = Evidence(evidence.verified and rates.verified, evidence.measured | rates.measured)
             return _add_absent(evidence, cut, links)
-
-    def _planned(self, link: Link, queued_ns: int) -> Degradation:
-        """Return what all faults in force do to a link."""
-        if link in self._cut_links():
-            return SILENCE
-        source, target = (self._degraded.get(name, Degradation()) for name in link)
-        worst = Degradation.worst([source, Degradation(target.loss_ppm), self.link_faults.of(link)])
-        return msgspec.structs.replace(worst, delay_ns=queued_ns + source.delay_ns)
 
     async def _verify_rates(self, nodes: Mapping[str, Machine], links: Sequence[Link]) -> Evidence:
         """Show that the packets of each limited link pass a discipline with its rate, and that the others have none."""
@@ -291,24 +214,17 @@ class NodeNetworks:
             address = nodes[target].address
             report = found[source].get(address, {})
             rates[_text((source, target))] = shaping.rate_kbit(report)
-            if wanted := self._leaving(nodes, source).get(address):
+            if wanted := self.state.leaving(nodes, source).get(address):
                 verified &= shaping.rate_kbit(report) == wanted.kbit and report.get("packets", 0) > 0
-            elif not self._leaving(nodes, source).keys() - {shaping.OTHERS}:
+            elif not self.state.leaving(nodes, source).keys() - {shaping.OTHERS}:
                 verified &= (await shaping.read_shaping(nodes[source])).get("kind") != "htb"
         return Evidence(verified, {"kbit": rates})
 
-    def _leaving(self, nodes: Mapping[str, Machine], name: str) -> dict[str, Degradation]:
-        """Return what tc must do to the packets that leave a node, by their destination."""
-        own = self._degraded.get(name, Degradation())
-        rates = {node.address: self.link_faults.of((name, other)).kbit for other, node in nodes.items()}
-        limited = {address: Degradation.worst([own, Degradation(kbit=kbit)]) for address, kbit in rates.items() if kbit}
-        return {shaping.OTHERS: own, **limited}
-
     async def _shape(self, nodes: Mapping[str, Machine], names: Iterable[str]) -> None:
-        await all_of(shaping.shape(nodes[name], self._leaving(nodes, name)) for name in names)
+        await all_of(shaping.shape(nodes[name], self.state.leaving(nodes, name)) for name in names)
 
     async def _disciplines(self, nodes: Mapping[str, Machine], names: Collection[str]) -> dict[str, dict[str, Any]]:
-        found = await all_of(shaping.read_disciplines(nodes[name], self._leaving(nodes, name)) for name in names)
+        found = await all_of(shaping.read_disciplines(nodes[name], self.state.leaving(nodes, name)) for name in names)
         return dict(zip(names, found, strict=True))
 
     def _check_supported(self, how: Degradation) -> None:
@@ -317,18 +233,6 @@ class NodeNetworks:
             if amount and not self._capabilities[aspect].available:
                 raise EnvironmentFailure(f"no {aspect} on this machine: {self._capabilities[aspect].reason}")
 
-    def _links_to_measure(self, nodes: Mapping[str, Machine], degraded: Collection[str]) -> dict[Link, int]:
-        """Return some links of the degraded nodes that have no other fault, each with its loss in ppm."""
-        sound = [name for name in nodes if name not in degraded and name not in self._degraded]
-        pairs = [(a, b) for a, b in product(degraded, (sound or list(nodes))[:PEERS]) if a != b]
-        loss = self._loss()
-        uncut = [link for a, b in pairs for link in ((a, b), (b, a)) if link not in self._cut_links()]
-        links = [link for link in uncut if self.link_faults.of(link) == Degradation()]
-        return {link: max(loss.get(end, 0) for end in link) for link in links}
-
-    def _loss(self) -> dict[str, int]:
-        return {name: how.loss_ppm for name, how in self._degraded.items() if how.loss_ppm}
-
     async def clear(self) -> None:
         """Remove our iptables rules and tc queueing disciplines from all nodes, also those of another harness.
 
@@ -336,9 +240,7 @@ class NodeNetworks:
             EnvironmentFailure: the first failure, after everything else was removed.
         """
         async with self._lock:
-            self._cuts.clear()
-            self._degraded.clear()
-            self.link_faults = LinkFaults()
+            self.state = NetworkState()
             nodes = self._nodes()
             await all_of(
                 [netfilter.write(node, netfilter.Rules()) for node in nodes]
@@ -367,27 +269,14 @@ class NodeNetworks:
 
     async def _apply(self, nodes: Mapping[str, Machine], affected: Iterable[str]) -> None:
         """Write the packet filter rules of the affected nodes."""
-        cut = self._cut_links()
+        cut = self.state.cut_links()
         addresses = {name: node.address for name, node in nodes.items()}
 
         def rules(name: str) -> netfilter.Rules:
-            loss_from = {source: self.link_faults.of((source, name)).loss_ppm for source in nodes}
-            return netfilter.rules_for(name, cut, self._loss(), addresses, loss_from)
+            loss_from = {source: self.state.link_faults.of((source, name)).loss_ppm for source in nodes}
+            return netfilter.rules_for(name, cut, self.state.loss(), addresses, loss_from)
 
         await all_of(netfilter.write(nodes[name], rules(name)) for name in sorted(affected))
-
-
-def _why_unavailable(
-    commands: Sequence[Sequence[str]], feature: str, results: Mapping[Sequence[str], CommandResult]
-) -> str:
-    """The reason why one of the commands fails; empty if all of them work."""
-    for command in commands:
-        result = results[command]
-        if result.status == NOT_INSTALLED:
-            return result.complaint
-        if result.status:
-            return f"{command[0]} says {result.complaint!r}" + (f": this kernel has no {feature}" if feature else "")
-    return ""
 
 
 def _existing(cut: Cut, nodes: Mapping[str, Machine]) -> list[Link]:

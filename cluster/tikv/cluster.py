@@ -14,7 +14,7 @@ from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.cluster import HostCluster
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host
-from quorumquake.cluster.linux.network import TryCommands
+from quorumquake.cluster.linux.network_tools import TryCommands
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_keyspace
 from quorumquake.cluster.tikv.arrangement import Arrangement

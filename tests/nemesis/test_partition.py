@@ -7,7 +7,8 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api import Cut
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.network_faults import Partition, cut_of
+from quorumquake.nemesis.network_faults import Partition
+from quorumquake.nemesis.shapes import cut_of
 from quorumquake.nemesis.situation import Topology
 
 topologies = st.integers(3, 9).map(lambda n: Topology(("pd1", "pd2", "pd3"), tuple(f"kv{i + 1}" for i in range(n)), 8))

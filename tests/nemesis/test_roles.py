@@ -140,8 +140,8 @@ def test_a_scenario_names_nodes_roles_and_shares():
         "web: web1, web2",
         "minority: db1, db2",
         "majority: db1, db2, db3",
-        "cache: cache1, cache2, cache3; shape alone",
-        "db2; loss_ppm 1000; delay_ms 0",
+        "cache: cache1, cache2, cache3; shape alone; links <-> all other servers",
+        "db2; loss_ppm 1000; delay_ms 0; links with all servers and clients",
         "cache: cache1, cache2, cache3",
     ]
     done = cluster.run(run_schedule(cluster, schedule))

@@ -264,17 +264,17 @@ DRY_RUN = """\
    5.407 s                 pd-transfer
    8.618 s  for 1.000 s    kill             the leader of key 3's region (else kv5)
   13.347 s                 split            key 5
-  22.079 s  for 1.000 s    network          kv3; loss_ppm 50000; delay_ms 0
-  22.515 s  for 5.000 s    partition        the leader of key 0's region (else kv5); shape one-way; lost in
+  22.079 s  for 1.000 s    network          kv3; loss_ppm 50000; delay_ms 0; links with all servers and clients
+  22.515 s  for 5.000 s    partition        the leader of key 0's region (else kv5); shape one-way; lost in; links <- all other servers
   25.003 s  for 2.512 s    clock-skew       the cut-off store, or the leader of key 0's region (else kv5); offsets_ms -30000; beside partition
-  30.515 s  for 5.000 s    partition        the leader of key 0's region (else kv5); shape one-way; lost in; again 1
+  30.515 s  for 5.000 s    partition        the leader of key 0's region (else kv5); shape one-way; lost in; again 1; links <- all other servers
   31.942 s  for 20.000 s   clock-skew       pd2; offsets_ms 10000
-  33.154 s  for 3.000 s    network          pd1; loss_ppm 20000; delay_ms 0
+  33.154 s  for 3.000 s    network          pd1; loss_ppm 20000; delay_ms 0; links with all servers and clients
   38.077 s                 pd-transfer
-  38.515 s  for 5.000 s    partition        the leader of key 0's region (else kv5); shape one-way; lost in; again 2
-  47.171 s  for 12.827 s   partition        the leader of key 2's region (else kv1); shape alone
+  38.515 s  for 5.000 s    partition        the leader of key 0's region (else kv5); shape one-way; lost in; again 2; links <- all other servers
+  47.171 s  for 12.827 s   partition        the leader of key 2's region (else kv1); shape alone; links <-> all other servers
   49.545 s                 split            key 0
-  52.633 s  for 4.000 s    network          the leader of key 1's region (else kv1); loss_ppm 50000; delay_ms 0
+  52.633 s  for 4.000 s    network          the leader of key 1's region (else kv1); loss_ppm 50000; delay_ms 0; links with all servers and clients
   52.942 s  for 7.056 s    clock-skew       the cut-off store, or the leader of key 2's region (else kv1); offsets_ms -120000; beside partition
   57.932 s                 split            key 1
 """  # noqa: E501

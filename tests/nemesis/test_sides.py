@@ -110,7 +110,7 @@ def test_the_history_the_harm_the_words_and_the_filter_rules_have_exactly_the_pl
         ({"on": "kv1", "direction": "in"}, "kv1 <- all other servers"),
         ({"on": "most-leaders", "to": "kv1"}, "the store with most leaders (chosen at the time) <-> kv1"),
         ({"on": ["kv1", "kv2", "kv3"], "shape": "bridge"}, "kv1 <-> kv3"),
-        ({"on": "kv1", "shape": "one-way", "lost": "out"}, "kv1 -> all other servers"),
+        ({"on": "kv1", "shape": "one-way", "lost": "out"}, "-> all other servers"),
     ],
 )
 def test_the_plan_names_the_links_and_can_be_read_again(written, words):

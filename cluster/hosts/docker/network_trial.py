@@ -8,7 +8,7 @@ from typing import Final
 from quorumquake.cluster.hosts.docker import helper, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.linux.netns import is_privileged
-from quorumquake.cluster.linux.network import TryCommands
+from quorumquake.cluster.linux.network_tools import TryCommands
 from quorumquake.harness.system.dry_run import is_dry_run, say_assumed
 
 _ASSUMED: Final = (
