@@ -17,13 +17,14 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence
+from quorumquake.cluster.api.drill import Watch
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
-from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
-from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, WAIT_FOR, Op
+from quorumquake.harness.core.planned import STEP, PlannedFault, Wait
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.history.run_folder import Journal
@@ -40,6 +41,8 @@ from quorumquake.nemesis.replica_steps import perform_replica_step
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
+from quorumquake.nemesis.targets import find_side
+from quorumquake.nemesis.waits import Waits
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
@@ -71,9 +74,11 @@ class NemesisClient:
         requests: controls the faults of the clients' single requests.
         others: the handlers of further operations, by the name of the operation.
         keeps_times: whether a person has written the faults, so that they wait for no recovery.
+        watch: shows the states for which steps wait.
 
     Attributes:
         verified: how many instant faults of each kind were verified.
+        waits: the waits of steps.
     """
 
     def __init__(
@@ -88,6 +93,7 @@ class NemesisClient:
         requests: ClientRequests | None = None,
         others: Mapping[str, Callable[[Op], Awaitable[Op]]] | None = None,
         keeps_times: bool = False,
+        watch: Watch | None = None,
     ) -> None:
         self._keeps_times = keeps_times
         self._faults = cluster.faults
@@ -110,6 +116,8 @@ class NemesisClient:
         self._to_undo_again: dict[int, ActiveFault] = {}  # undone, but that was not verified; by journal entry, or id
         self._others = others or {}
         self._turn = OutageTurn.of(schedule, cluster)
+        self.waits = Waits(watch, cluster.faults, real=self._real)
+        self._steps: dict[str, Sequence[str]] = {}  # the latest targets of each named step
 
     @property
     def is_in_outage(self) -> bool:
@@ -175,9 +183,15 @@ class NemesisClient:
             return _completion(op, value, "; ".join(result.failures))
         if op.f in self._others:
             return await self._others[op.f](op)
-        return await carry_out(op, self._dispatch(op), lambda _: "it did not come about" if op.f in FAULTS else "")
+        done = await carry_out(op, self._dispatch(op), lambda _: "it did not come about" if op.f in FAULTS else "")
+        if STEP in done.value:
+            self._steps[done.value[STEP]] = done.value["targets"]
+        return done
 
     async def _dispatch(self, op: Op) -> Performed:
+        left_s = (self._schedule.limit_ns + self._longer_ns - op.time) / SECOND
+        if op.f == WAIT_FOR:
+            return await self._wait(op.value["id"], msgspec.convert(op.value, Wait), left_s)
         if op.f in REQUESTS:
             return [], await perform_replica_step(op.f, op.value, self._faults)
         verb, _, kind = op.f.partition("-")
@@ -186,9 +200,14 @@ class NemesisClient:
         if verb == "stop" and kind in FAULTS:
             return await self._stop(FAULTS[kind], op.value["id"])
         if isinstance(fault := FAULTS.get(op.f), InstantFault):
-            left_s = (self._schedule.limit_ns + self._longer_ns - op.time) / SECOND
             return await self._perform(fault, dict(op.value), asyncio.get_running_loop().time() + left_s)
         raise NotApplicable(f"no such fault: {op.f}")
+
+    async def _wait(self, fault_id: int, wait: Wait, left_s: float) -> Performed:
+        """Wait for the state that a fault needs; return the stores that have it, and the evidence."""
+        nodes = find_side(wait.on, await self._situation(ActiveFault(fault_id, WAIT_FOR, []))) if wait.on else []
+        stores = [node for node in nodes if node in self._topology.stores]
+        return stores, await self.waits.wait(fault_id, wait, stores, left_s)
 
     def _require_majority(self, fault: Fault) -> None:
         """Raise NotApplicable if the fault would have to wait for servers that other faults hold down or cut off."""
@@ -297,7 +316,7 @@ class NemesisClient:
             evidence = Evidence(
                 evidence.verified, {LINKS: [f"{a}>{b}" for a, b in injection.links]} | evidence.measured
             )
-        return injection.targets, evidence
+        return injection.targets, await self.waits.confirm(active.id, injection.targets, evidence)
 
     async def _stop(self, fault: Fault, fault_id: int) -> Performed:
         """Undo a lasting fault; return its target nodes, none if it is not in force, and the evidence."""
@@ -392,7 +411,8 @@ class NemesisClient:
             self._journal.undone(entry)
 
     async def _situation(self, active: ActiveFault, ends_at: float = math.inf) -> Situation:
-        await self._faults.look()
+        if not self.waits.is_hurried(active.id):
+            await self._faults.look()
         isolated = [node for fault in self.in_force() if fault.kind == "partition" for node in fault.targets[:1]]
         return Situation(
             faults=self._faults,
@@ -402,6 +422,7 @@ class NemesisClient:
             down=self._active.down(),
             isolated=[node for node in reversed(isolated) if node in self._topology.stores],
             forbidden=forbidden_nodes(active.kind, self._hosts),
+            steps=self._steps,
             boundaries=self._boundaries,
             clients=self._clients,
             timeout_factor=self._timeout_factor,

@@ -21,6 +21,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule, fixed_times_of
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
 from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.steps import longest_ns
 from quorumquake.nemesis.targets import AT_REGION, FaultParams
 
 _NETWORK: Final = tuple(each.name for each in Degrade.parameters)
@@ -52,6 +53,7 @@ def scenario_notes(
             found += _on_outage(fault, schedule, topology)
         elif is_written(fault):
             found += [*_on_times(given.plan, fault, schedule.limit_ns), *_on_idle(fault.plan, topology)]
+            found += _on_waits(fault, schedule)
             found += _on_earlier_faults(fault, schedule, in_turn=in_turn)
             if may_wait and FAULTS[fault.kind].recovery_ms:
                 found.append("it may wait for the clients to recover; `waits = false` keeps the times")
@@ -70,6 +72,12 @@ def has_drawn_time(fault: PlannedFault, topology: Topology, limit_ns: float) -> 
         return True
     times = fixed_times_of(FAULTS[fault.kind], topology, int(limit_ns))
     return any(fault.start in (start, start // 2) for start, _ in times)  # a short run moves the first one forward
+
+
+def _on_waits(fault: PlannedFault, schedule: Schedule) -> Iterator[str]:
+    is_first = fault.wait and fault is next(other for other in schedule.faults if other.wait)
+    if is_first and (longest := longest_ns(schedule.faults, real=False)) > schedule.limit_ns:
+        yield f"if the waits take their limits, the steps need {longest / SECOND:g} s, more than the time limit"
 
 
 def _on_earlier_faults(fault: PlannedFault, schedule: Schedule, *, in_turn: bool) -> Iterator[str]:

@@ -26,7 +26,8 @@ from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.steps import in_order
+from quorumquake.nemesis.step_checks import complete_order, order_words, require_clear_names
+from quorumquake.nemesis.steps import begun_before, in_order
 from quorumquake.nemesis.targets import FaultParams, describe_targets
 
 _OF_TARGETS: Final = ("on", "nodes", "key", "to", "to_nodes", "direction")  # a plan has words for these
@@ -102,12 +103,18 @@ def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_
     """
     schedule = Schedule.of(in_order(faults), limit_ns)
     completed = []
-    for fault in schedule.faults:
+    targets: dict[str, Sequence[str]] = {}  # the usual ones of each named step
+    names = {fault.name for fault in schedule.faults} - {""}
+    for fault, earlier in begun_before(schedule.faults):
+        known = msgspec.structs.replace(topology, steps={name: targets[name] for name in earlier if name in targets})
         try:
-            plan = WrittenPlan(_complete(fault, topology, limit_ns), fault.place)
-            completed.append(msgspec.structs.replace(fault, plan=plan))
+            require_clear_names(fault, names, known)
+            plan = WrittenPlan(_complete(fault, known, limit_ns), fault.place)
+            completed.append(msgspec.structs.replace(fault, plan=plan, order=complete_order(fault, known)))
         except UsageError as error:
             raise fault.refusal(error) from None
+        if fault.name and plan.get("nodes"):
+            targets[fault.name] = plan["nodes"]
     return Schedule(tuple(completed), limit_ns)
 
 
@@ -151,6 +158,7 @@ def describe_fault(fault: PlannedFault) -> str:
         details.insert(0, describe_targets(fault.plan))
     elif "key" in fault.plan:
         details.insert(0, f"key {fault.plan['key']}")
+    details += order_words(fault)
     return f"{exact_seconds(fault.start):>10}  {duration:<13}  {fault.kind:<15}  {'; '.join(details)}".rstrip()
 
 

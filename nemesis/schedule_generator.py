@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
-from quorumquake.harness.core.op import NEMESIS, WAIT_FOR, Op
+from quorumquake.harness.core.op import NEMESIS, WAIT_FOR, WAITED, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
@@ -304,7 +304,9 @@ class ScheduleGenerator:
             self._fail(fault, why)
         elif not self.failure:
             self._faults[fault.id] = replace(fault, start=done.time)
-            self._agenda.add(done.time, fault.start_op())
+            start = fault.start_op()
+            waited = {WAITED: done.value["evidence"]["measured"][WAITED]}
+            self._agenda.add(done.time, start.replace(value={"id": fault.id, **waited, **start.value}))
 
     def _after_start(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
         """Plan the stop and the followers, or another attempt if the start has failed."""

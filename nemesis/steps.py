@@ -5,8 +5,8 @@ Each fault follows at most one other, so the order is a set of trees.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, Literal, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -117,15 +117,44 @@ def _own_ms(fault: PlannedFault) -> int:
     return 0 if fault.duration else sum(length for length in lengths if isinstance(length, int) and length > 0)
 
 
+def begun_before(faults: Sequence[PlannedFault]) -> Iterator[tuple[PlannedFault, list[str]]]:
+    """Yield each fault with the names of the steps whose targets are certain when it is due.
+
+    The faults must be in order. The targets of an instant fault are known only at its end.
+    """
+    links = links_of(faults)
+    names: dict[int, list[str]] = {}
+    for fault in faults:
+        names[fault.id] = []
+        for earlier, moment, _ in links[fault.id][:1]:
+            is_new = earlier.name not in ("", fault.name) and moment != "begun"
+            names[fault.id] = [*names[earlier.id], earlier.name] if is_new else names[earlier.id]
+        yield fault, names[fault.id]
+
+
+def without_orphans(faults: Iterable[PlannedFault]) -> tuple[PlannedFault, ...]:
+    """Return the faults, which must be in order, except those that follow a step which is not among them."""
+    names, kept = {""}, []
+    for fault in faults:
+        if fault.order is None or fault.order.follows in names:
+            names.add(fault.name)
+            kept.append(fault)
+    return tuple(kept)
+
+
 def why_failed(done: Op) -> str:
     """Return why the completion of a wait or of an injection fails its step, as a predicate; empty if it does not."""
     evidence = done.value["evidence"]
     if done.f == WAIT_FOR:
         return f"never began: {done.error}" if done.error else ""
-    if done.error or not evidence.get("verified"):
-        return "was not verified" + (f": {done.error}" if done.error else "")
-    lost = evidence.get("measured", {}).get(STATE_LOST)
-    return f"missed its moment: {lost}" if lost else ""
+    return why_unproved(evidence.get("verified") and not done.error, done.error, evidence.get("measured", {}))
+
+
+def why_unproved(verified: object, error: object, measured: Mapping[str, Any]) -> str:
+    """Return why these results of an injection fail its step, as a predicate; empty if they do not."""
+    if not verified:
+        return "was not verified" + (f": {error}" if error else "")
+    return f"missed its moment: {measured[STATE_LOST]}" if STATE_LOST in measured else ""
 
 
 class Steps:

@@ -49,6 +49,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
             ``run`` share one event loop. Its end stops the cluster.
         save_data: kills the servers and copies their data into a folder, if they were made for this run.
         expect_lost_store: before ``start``, gives the stores the timers for ``outage-replace-store``.
+        lacks_auto_sync: whether the cluster is known to have no DR Auto-Sync, before it is asked.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
         timers: returns the servers' timers, also before ``start``; the defaults unless the run creates the cluster.
@@ -73,6 +74,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     hosts: UserHosts | None = None
     kubernetes: InKubernetes | None = None
     expect_lost_store: Callable[[], None] | None = None
+    lacks_auto_sync: bool = False
     pruner: Prunes | None = None
     reached: Mapping[str, int] = {}
     notes: Callable[[], Sequence[str]] = tuple

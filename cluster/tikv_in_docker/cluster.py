@@ -161,6 +161,7 @@ class DockerCluster(ClusterWithAbilities):
             message_recorder=self.relay if self.needs_relay else None,
             backup_folder=self.backups.paths,
             postpone_stop=self.postpone_stop,
+            lacks_auto_sync=self._origin != "existing" and not self.layout.options.sites,
             holdings=holdings if self._origin == "for a run" else None,
             preload=self.preloader.fill,
             save_data=save if self._origin == "for a run" else None,

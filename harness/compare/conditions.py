@@ -13,6 +13,7 @@ from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.text import duration, listed, printable
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.spec import read_description
+from quorumquake.nemesis.step_checks import order_words
 
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(
@@ -46,6 +47,7 @@ def _written_faults(spec: RunSpec) -> Iterator[str]:
     for fault in spec.faults or ():
         lasting = f" for {duration(fault.duration)}" if fault.duration else ""
         plan = ", ".join(f"{name} {value}" for name, value in sorted(fault.plan.items()))
+        plan = ", ".join(filter(None, [plan, *order_words(fault)]))
         yield f"{fault.kind} at {duration(fault.start)}{lasting}{f' ({plan})' if plan else ''}"
 
 

@@ -42,12 +42,11 @@ STATES: Final = {
 
 
 class Wait(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A wait of at most ``limit`` ns for one of ``STATES``. ``on`` and ``nodes`` are as in the plan of a fault."""
+    """A wait of at most ``limit`` ns for one of ``STATES``. ``on`` is as in the plan of a fault."""
 
     state: str
     limit: int
     on: str = ""
-    nodes: tuple[str, ...] = ()
 
 
 class Order(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -58,9 +57,8 @@ class Order(msgspec.Struct, frozen=True, omit_defaults=True):
         name: the name of that step.
         after: the step whose end it follows.
         beside: the step whose start it follows.
-        at: counts from that moment, or else from the start of the main phase.
-        round: which repetition of the step it is, from 1 to ``rounds``. Later rounds follow the one before.
-        rounds: how often the step occurs.
+        at: counts from that moment.
+        round: which repetition of the step it is, from 1. Later rounds follow the one before.
         every: the least time from the start of one round to that of the next.
         wait: begins when the fault is due, and delays it.
     """
@@ -71,7 +69,6 @@ class Order(msgspec.Struct, frozen=True, omit_defaults=True):
     beside: str = ""
     at: int = 0
     round: int = 1
-    rounds: int = 1
     every: int = 0
     wait: Wait | None = None
 
@@ -128,7 +125,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True):
         """The words by which a message names a fault of a scenario."""
         order = self.order or Order(0)
         when = f"after {order.after}" if order.after else f"with {order.beside}" if order.beside else ""
-        when = when or f"at {exact_seconds(order.at if self.order else self.start)}"
+        when = when or f"at {exact_seconds(self.start)}"
         name = f"{order.name}: " if order.name else ""
         return f"fault {self.id} ({name}{self.kind} {when}{f', round {order.round}' if order.round > 1 else ''})"
 
@@ -152,7 +149,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def wait_op(self) -> Op:
         """The nemesis operation that carries out its wait."""
-        return _op(WAIT_FOR, {"id": self.id, **msgspec.json.decode(msgspec.json.encode(self.wait))})
+        return _op(WAIT_FOR, {"id": self.id, **msgspec.to_builtins(self.wait)})
 
     def stop_op(self) -> Op:
         """The nemesis operation that undoes a lasting fault."""

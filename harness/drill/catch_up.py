@@ -9,9 +9,10 @@ import asyncio
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.api.drill import PD_GROUP, Lookout, SeenRegion, Watch
+from quorumquake.cluster.api.drill import PD_GROUP, Lookout, Watch
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.records.stalls.probes import ReplicaState
+from quorumquake.nemesis.log_lag import lag_in
 
 _UNAPPLIED: Final = 8  # entries; a follower learns of a commit only with the leader's next message
 
@@ -37,18 +38,9 @@ async def find_silent(replicas: Sequence[Replica], lookout: Lookout) -> dict[str
 
 async def lacking_entries(nodes: Collection[str], watch: Watch, lookout: Lookout) -> dict[int, int]:
     """Return by region how many committed entries no voter among these nodes has. Leave out what is not known."""
-
-    async def count(region: SeenRegion) -> int | None:
-        asked = [region.leader, *(store for store in region.voters if store in nodes)]
-        leader, *own = await asyncio.gather(*(lookout.replica(region.id, store) for store in asked))
-        lasts = [state.last for state in own if isinstance(state, ReplicaState)]
-        if isinstance(leader, str) or leader.role != "leader" or not lasts or len(lasts) < len(own):
-            return None
-        return max(leader.committed - max(lasts), 0)
-
     regions = watch.regions
-    found = await asyncio.gather(*map(count, regions))
-    return {region.id: entries for region, entries in zip(regions, found, strict=True) if entries is not None}
+    found = await asyncio.gather(*(lag_in(region, nodes, lookout) for region in regions))
+    return {region.id: lag.entries for region, lag in zip(regions, found, strict=True) if lag}
 
 
 class CatchUp:

@@ -69,6 +69,8 @@ class Orders:
         try:
             while not (row.is_done and self._entries.empty()):
                 entries.append(await self._entries.get())
+                if row.failure:
+                    nemesis.waits.end_all()
         finally:
             self._row = None
         of_faults = [op for op in entries if op.f != WAIT_FOR] or entries[-1:]

@@ -43,6 +43,7 @@ from quorumquake.nemesis.schedule import (
     tightened,
 )
 from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.waits import require_visible
 from quorumquake.workloads.parts.client import Keyspace
 
 
@@ -78,7 +79,8 @@ def make_schedule(
         return draw(selection.kinds, options.time_limit_ns)
     for fault in options.faults:
         if fault.kind in selection.skipped:
-            raise EnvironmentFailure(f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}")
+            reason = f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}"
+            raise EnvironmentFailure(": ".join(filter(None, (fault.place, reason))))
     return complete_schedule(options.faults, topology, options.time_limit_ns)
 
 
@@ -110,7 +112,8 @@ def _draw_faults(
 
 
 def prepare_cluster(schedule: Schedule, cluster: Cluster) -> None:
-    """Let each kind of fault in the schedule ask the cluster for what it needs."""
+    """Let each kind of fault in the schedule ask the cluster for what it needs. Raises UsageError."""
+    require_visible(schedule.faults, cluster)
     for kind in dict.fromkeys(fault.kind for fault in schedule.faults):
         FAULTS[kind].prepare_cluster(cluster)
     for fault in schedule.faults:

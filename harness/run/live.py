@@ -102,6 +102,7 @@ class LiveRun:
                 requests=self._pool.requests if self._pool else None,
                 others=nemesis_ops,
                 keeps_times=spec.keeps_times,
+                watch=self._run.watch,
             )
 
     # The steps.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -29,10 +30,11 @@ def time_text(ns: float) -> str:
     return f"{seconds}.{rest:09}".rstrip("0").rstrip(".") + "s"
 
 
-def fault_tables(faults: Iterable[PlannedFault]) -> Iterator[dict[str, Any]]:
+def fault_tables(faults: Sequence[PlannedFault]) -> Iterator[dict[str, Any]]:
     """Yield a table for each step. Nodes that were drawn at random become the value of ``on``."""
+    rounds = Counter(fault.order.step for fault in faults if fault.order)
     for fault in faults:
-        order = fault.order or Order(0, at=fault.start)
+        order = fault.order or Order(0)
         if order.round > 1:
             continue
         plan = dict(fault.plan)
@@ -45,18 +47,17 @@ def fault_tables(faults: Iterable[PlannedFault]) -> Iterator[dict[str, Any]]:
             "name": order.name,
             "after": order.after,
             "with": order.beside,
-            "at": (order.at or not order.follows) and time_text(order.at),
+            "at": order.at and time_text(order.at) if order.follows else time_text(fault.start),
             "wait_for": order.wait and _wait_table(order.wait),
             "for": fault.duration and time_text(fault.duration),
-            "repeat": order.rounds > 1 and order.rounds,
+            "repeat": rounds[order.step] > 1 and rounds[order.step],
             "every": order.every and time_text(order.every),
         }
         yield {**{key: value for key, value in keys.items() if value}, "kind": fault.kind, **plan}
 
 
 def _wait_table(wait: Wait) -> dict[str, Any]:
-    on = list(wait.nodes) if wait.on in ("one", "some") else wait.on
-    return {"state": wait.state, **({"on": on} if on else {}), "limit": time_text(wait.limit)}
+    return {"state": wait.state, **({"on": wait.on} if wait.on else {}), "limit": time_text(wait.limit)}
 
 
 def has_order(tables: Iterable[Mapping[str, Any]]) -> bool:
@@ -104,16 +105,17 @@ def _read_step(number: int, plan: WrittenPlan, *, has_end: bool) -> list[Planned
         raise unknown_name("kind", str(kind), FAULTS)
     start = MOMENT.read(plan.pop("at", 0), "at")
     order = _read_order(number, start, plan) if has_order([plan]) else None
+    rounds = _ROUNDS.read(plan.pop("repeat", 1), "repeat")
     is_endless = "for" not in plan and isinstance(FAULTS[kind], LastingFault)
     duration = _ENDLESS if is_endless else MOMENT.read(plan.pop("for", 0), "for")
-    if is_endless and (not has_end or (order and order.rounds > 1)):
+    if is_endless and (not has_end or rounds > 1):
         raise UsageError('for is missing, such as `for = "30s"`')
     if order is None:
         return [PlannedFault(number, kind, start, duration, plan)]
     if 0 < order.every < duration:
         raise UsageError("every counts from start to start, so it cannot be shorter than for")
-    rounds = range(1, order.rounds + 1)
-    return [PlannedFault(number, kind, start, duration, plan, replace(order, round=round_)) for round_ in rounds]
+    orders = (replace(order, round=round_) for round_ in range(1, rounds + 1))
+    return [PlannedFault(number, kind, start, duration, plan, of_round) for of_round in orders]
 
 
 def _read_order(number: int, at: int, table: dict[str, Any]) -> Order:
@@ -122,10 +124,9 @@ def _read_order(number: int, at: int, table: dict[str, Any]) -> Order:
         raise UsageError("a step follows only one other: omit after or with")
     if "every" in table and "repeat" not in table:
         raise UsageError("every needs repeat, the number of rounds")
-    rounds = _ROUNDS.read(table.pop("repeat", 1), "repeat")
     every = MOMENT.read(table.pop("every", 0), "every")
     wait = _read_wait(table.pop("wait_for")) if "wait_for" in table else None
-    return Order(number, name, after, beside, at, 1, rounds, every, wait)
+    return Order(number, name, after, beside, at if after or beside else 0, 1, every, wait)
 
 
 def _name(table: dict[str, Any], key: str) -> str:

@@ -17,7 +17,7 @@ import numpy as np
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Inspects
-from quorumquake.harness.core.op import FINAL, READBACK
+from quorumquake.harness.core.op import FINAL, HEAL_ALL, READBACK
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import INVOKE_CODE
@@ -27,6 +27,7 @@ from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import Recorded, Scenario
 from quorumquake.harness.run.stored import judge
+from quorumquake.harness.shrink.fixed_times import at_recorded_times
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import FAULTS, names_of
 from quorumquake.workloads.parts.registry import make_workload, traits_of
@@ -111,6 +112,25 @@ class _Shrinker:
         self._replays = 1
 
     def run(self) -> Scenario:
+        if self._fix_times():
+            self._simplify()
+        names = tuple(self._results.anomaly_names())
+        return Scenario(self.best, Recorded(own_version(), self._results.history_sha256, names))
+
+    def _fix_times(self) -> bool:
+        """Replace the order of steps by the times that they had. Return whether the anomaly remains."""
+        faults = self.best.faults or ()
+        if not self.best.ends_with_faults and not any(fault.order for fault in faults):
+            return True
+        ops = self._history.nemesis_ops()
+        limit_s = min(self.best.time_limit_s, next(op.time for op in ops if op.f == HEAL_ALL) // SECOND + 1)
+        fixed = tuple(_cut_off(fault, round(limit_s * SECOND)) for fault in at_recorded_times(faults, ops))
+        if self._works_with_some_timing(faults=fixed, time_limit_s=limit_s, ends_with_faults=False):
+            return True
+        self._say("the anomaly needs the order of the steps, so the scenario stays as it is")
+        return False
+
+    def _simplify(self) -> None:
         self._fix_operations()
         if (count := len(self.best.operations or ())) > MANY:  # each replay takes long, so most of them go first
             self._drop_operations(least=count // PARTS)
@@ -123,8 +143,6 @@ class _Shrinker:
         self._drop_operations()
         self._left = max(self._left, LAST_EFFORT)
         self._drop_faults()
-        names = tuple(self._results.anomaly_names())
-        return Scenario(self.best, Recorded(own_version(), self._results.history_sha256, names))
 
     def _works(self, **changes: Any) -> bool:
         """Replay the best run with these changes; keep them if the anomaly remains."""

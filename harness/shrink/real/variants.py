@@ -28,6 +28,7 @@ from quorumquake.harness.system.version_numbers import parse_version
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import Selection, is_own, names_of, select, why_unavailable
 from quorumquake.nemesis.schedule import Schedule, thinned
+from quorumquake.nemesis.steps import without_orphans
 from quorumquake.reports.shrink.result import PROGRAM
 from quorumquake.reports.words.run_facts import store_versions
 from quorumquake.workloads.parts.registry import make_workload
@@ -134,8 +135,9 @@ class VariantScenarios:
         original = self._original
         spec = dataclasses.replace(self._spec_of(variant), operations=original.operations)
         if keeps_times(original):
-            faults = tuple(fault for fault in original.faults or () if fault.kind in variant.kinds)
-            plan = plan_run(dataclasses.replace(spec, faults=faults, keeps_times=original.keeps_times))
+            faults = without_orphans(fault for fault in original.faults or () if fault.kind in variant.kinds)
+            timing = {"keeps_times": original.keeps_times, "ends_with_faults": original.ends_with_faults}
+            plan = plan_run(dataclasses.replace(spec, faults=faults, **timing))
             return scenario_of(plan.spec, plan.schedule)
         plan = plan_run(spec)
         return scenario_of(plan.spec, plan.schedule if spec.workload == STORM else _schedule_with(variant.kinds, plan))
