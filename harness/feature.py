@@ -20,7 +20,6 @@ from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -88,13 +87,12 @@ class ServerNeeds(NamedTuple):
     Attributes:
         settings: by the reason, a function from the chosen settings of a store to those that replace them.
         setups: the parts that the cluster gets besides its servers.
-        nemeses, faults: the feature injects these itself. Any cluster is made as for a run that has them.
+        nemeses: the feature injects their faults itself. Any cluster is made as for a run that has them.
     """
 
     settings: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {}
     setups: tuple[Setup, ...] = ()
     nemeses: tuple[str, ...] = ()
-    faults: tuple[PlannedFault, ...] = ()
 
 
 class StopMode(enum.Enum):

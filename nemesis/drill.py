@@ -42,13 +42,14 @@ class PlannedFailure(msgspec.Struct, frozen=True):
 class DrillPlan(msgspec.Struct, frozen=True):
     """The rows of a drill, the length of its baseline, and an estimate of the whole main phase.
 
-    ``preload`` is the option's value. The estimate leaves out its time.
+    ``preload`` is the option's value. The estimate leaves out its time. ``notes`` is about the user's files.
     """
 
     rows: tuple[PlannedFailure, ...]
     baseline_ns: int
     expected_ns: int
     preload: str | None = None
+    notes: tuple[str, ...] = ()
 
     @property
     def faults(self) -> tuple[PlannedFault, ...]:

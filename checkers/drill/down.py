@@ -66,7 +66,8 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     ends = [*(outage.proven for outage in late), times.end]
     unseen = max(region.longest_unproven(*span) for span in zip(begins, ends, strict=True) for region in regions)
     affected = len(frozenset[int]().union(*(outage.regions for outage in outages)))
-    return Downtime(Down(state, total, affected, unseen / SECOND), of_regions, outages, times)
+    longest = seconds(*map(max, zip(*lengths, strict=True))) if times.has_steps and lengths[1:] else None
+    return Downtime(Down(state, total, affected, unseen / SECOND, longest), of_regions, outages, times)
 
 
 def _state_of(of_regions: Sequence[Outage], times: FailureTimes) -> Literal["failover", "until-repair", "forced"]:
@@ -130,7 +131,7 @@ def remarks_on(downtime: Downtime) -> list[str]:
     if forced := _forcing(downtime.of_regions, times):
         length = sum(span.until - span.since for span in forced) / SECOND
         why = printable(forced[0].why, 200)
-        found.append(f"The faults forced an outage: for {length:.1f} s, no failover could help, because they {why}.")
+        found.append(f"The faults forced an outage: for {length:.1f} s, they {why}.")
     if times.has_steps and late:
         longest = together([max(late, key=lambda outage: _length(outage, times)[1])])
         which = f"there were {len(late)}, and the longest" if len(late) > 1 else "the only one"

@@ -93,7 +93,8 @@ def steps_of(started: Started, record: DrillRecord, downtime: Downtime) -> list[
 
 def _silences(times: FailureTimes) -> bool:
     """Whether the failure is one fault, after which the other servers hear nothing of its targets."""
-    return not times.has_steps and all(fault.kind in _SILENCING and "to" not in fault.plan for fault in times.faults)
+    are_whole = all(fault.kind in _SILENCING and "direction" not in fault.plan for fault in times.faults)
+    return are_whole and not times.has_steps
 
 
 def _step_of(event: Event, failure: str, times: FailureTimes, settings: _Settings) -> Step:

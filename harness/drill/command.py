@@ -72,7 +72,8 @@ def drill(
     _announce(sides, plans)
     if dry_run:
         for plan in plans:
-            show(f"# {plan.spec.command_line()}\n{plan.schedule.describe()}" if as_text else as_json(plan.schedule))
+            command = "" if plan.spec.rows else f"# {plan.spec.command_line()}\n"  # `run` takes no rows
+            show(command + plan.schedule.describe() if as_text else as_json(plan.schedule))
         return ExitCode.VALID
     for side in sides:
         side.open_folder()

@@ -28,9 +28,11 @@ from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.membership_faults import RollingRestart
 from quorumquake.nemesis.network_faults import ZoneLoss
 from quorumquake.nemesis.registry import ALL, FAULTS, is_own, names_of, why_no_fault
+from quorumquake.nemesis.scenario_notes import scenario_notes
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, describe_fault
+from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import PD, TIKV, Topology
-from quorumquake.nemesis.steps import longest_ns
+from quorumquake.nemesis.steps import in_order, longest_ns
 from quorumquake.nemesis.targets import role_of
 
 WARM_UP_NS: Final = 10 * SECOND
@@ -83,7 +85,6 @@ def needs_of_rows(rows: Sequence[WrittenRow]) -> ServerNeeds:
     return ServerNeeds(
         setups=(Setup.DISKS,) if any(kind_row(fault.kind).disk for fault in faults) else (),
         nemeses=tuple(name for name in nemeses if nemesis_row(name).setup),
-        faults=tuple(fault for fault in faults if not kind_row(fault.kind).disk),
     )
 
 
@@ -120,18 +121,22 @@ def plan_drill(options: RunOptions, cluster: Cluster, topology: Topology) -> Dri
     timers = (facilities.failover_timers or facilities.timers)()
     written = chosen_rows(options)
     rows = []
+    notes: list[str] = []
     at = WARM_UP_NS + baseline_ns
     for scenario in written:
         row = _planned(scenario, at, cluster, topology)
         steps = scaled(row, topology, timers, options.failure_time_s)
-        lines = tuple(map(describe_fault, steps)) if scenario in options.rows else ()
+        lines: tuple[str, ...] = ()
+        if steps and scenario in options.rows:
+            lines = tuple(map(describe_fault, in_order(steps)))
+            notes += _notes_on(scenario, row, options, topology)
         rows.append(replace(row, duration=max((step.duration for step in steps), default=0), lines=lines))
         at += 0 if row.why_not else _expected_ns(row, steps, cluster, topology)
     if all(row.why_not for row in rows):
         is_of_options = all(_why_ruled_out(scenario, cluster, topology) for scenario in written)
         reasons = "; ".join(f"{row.name}: {row.why_not}" for row in rows)
         raise (UsageError if is_of_options else EnvironmentFailure)(f"the drill can have no failure here ({reasons})")
-    return DrillPlan(tuple(rows), baseline_ns, at, options.preload)
+    return DrillPlan(tuple(rows), baseline_ns, at, options.preload, tuple(notes))
 
 
 def _planned(scenario: WrittenRow, at: int, cluster: Cluster, topology: Topology) -> PlannedFailure:
@@ -152,6 +157,19 @@ def _planned(scenario: WrittenRow, at: int, cluster: Cluster, topology: Topology
     return PlannedFailure(
         scenario.name, kind, at, 0, why_not, scenario.title, schedule.faults, scenario.scaled, scenario.digest
     )
+
+
+def _notes_on(scenario: WrittenRow, row: PlannedFailure, options: RunOptions, topology: Topology) -> Iterator[str]:
+    """Yield a sentence for each value of a user's file that the drill does not use as it is written."""
+    yield from scenario_notes(
+        scenario.faults,
+        Schedule(row.faults),
+        topology,
+        is_written=lambda fault: fault.kind not in OUTAGE_KINDS,  # in a row, they have no calm
+        in_turn=options.is_guest,
+    )
+    if options.failure_time_s and any(fault.duration for fault in row.faults) and not row.scaled:
+        yield f"--failure-time does not change {row.name}, whose file lacks `scaled = true`"
 
 
 def _expected_ns(row: PlannedFailure, steps: Sequence[PlannedFault], cluster: Cluster, topology: Topology) -> int:
@@ -200,7 +218,7 @@ def why_no_majority(faults: Sequence[PlannedFault], replicas: int) -> str:
 def _roles_that_fail_over(faults: Sequence[PlannedFault]) -> Iterator[str]:
     """Yield the roles whose leaders the faults silence. A fault that names its nodes may force an outage."""
     for fault in faults:
-        if plain_kind(fault.kind) in _SILENCING and "to" not in fault.plan:
+        if plain_kind(fault.kind) in _SILENCING and not has_sides(fault.plan):
             yield TIKV if fault.kind == ZoneLoss.kind else _role_hit(fault)
 
 

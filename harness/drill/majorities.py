@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import CLIENTS, SILENCE
 from quorumquake.cluster.api.drill import PD_GROUP, Watch
+from quorumquake.cluster.tikv.settings.values import duration_ms
+from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.catch_up import CatchUp
 from quorumquake.harness.drill.failures import STOP_WRITES, plain_kind
 from quorumquake.harness.records.drill.entries import Forced
@@ -19,6 +22,7 @@ from quorumquake.nemesis.effects import Effect, Impaired
 
 _POLL_NS: Final = 100 * MILLISECOND
 _CATCH_UP_NS: Final = 250 * MILLISECOND
+_SWITCH_NS: Final = 20 * SECOND  # for PD to change the state, and for two heartbeats of the stores
 
 
 class Majorities:
@@ -30,6 +34,7 @@ class Majorities:
         clock: that of the history.
         members: the members of PD.
         catch_up_of: begins to follow a repaired node; returns None if that node reveals no replica.
+        sites: those of DR Auto-Sync, if the run has made the cluster with it.
 
     Attributes:
         forced: the times without a majority, or without a way from the clients to it.
@@ -42,12 +47,16 @@ class Majorities:
         clock: Clock,
         members: Sequence[str],
         catch_up_of: Callable[[str], CatchUp | None],
+        *,
+        sites: Sites | None,
     ) -> None:
         self._nemesis = nemesis
         self._watch = watch
         self._clock = clock
         self._members = members
         self._catch_up_of = catch_up_of
+        self._sites = sites
+        self._both_sites_at = clock.now()
         self._returned: dict[str, CatchUp] = {}
         self.forced: list[Forced] = []
 
@@ -63,7 +72,10 @@ class Majorities:
                     if catch_up := self._catch_up_of(node):
                         self._returned[node] = catch_up
                         group.create_task(self._until_whole(catch_up))
-                why = self._why_no_majority(faults, away) or self._why_unreachable(faults)
+                effects = [effect for fault in faults for effect in fault.effects]
+                stopped = {node for fault in faults if _stops_writes(fault) for node in fault.targets}
+                of_sites = self._why_no_second_site(effects, stopped, now)
+                why = self._why_no_majority(effects, stopped) or self._why_unreachable(effects) or of_sites
                 if why:
                     since, _, why = self.forced.pop() if was_forced else (now, now, why)
                     self.forced.append(Forced(since, now + _POLL_NS, why))
@@ -75,27 +87,39 @@ class Majorities:
             await catch_up.poll()
             await self._clock.sleep_until(self._clock.now() + _CATCH_UP_NS)
 
-    def _why_no_majority(self, faults: Sequence[ActiveFault], away: set[str]) -> str:
-        effects = [effect for fault in faults for effect in fault.effects]
-        stopped = {node for fault in faults if _stops_writes(fault) for node in fault.targets}
+    def _why_no_majority(self, effects: Sequence[Effect], stopped: set[str]) -> str:
         groups = {PD_GROUP: self._members} | {region.id: region.voters for region in self._watch.regions}
         for group, voters in groups.items():
-            lagging = [node for node in voters if node not in away and self._lags(group, node)]
+            lagging = [node for node in voters if self._lags(group, node)]
             if voters and not has_majority(voters, effects, {*stopped, *lagging}):
-                title = "PD" if group == PD_GROUP else f"region {group}"
+                why = "left PD no majority" if group == PD_GROUP else f"left region {group} no majority"
                 is_by_lag = has_majority(voters, effects, stopped)
-                return f"left {title} no majority" + (
-                    f", as {listed(lagging)} had yet to catch up" if is_by_lag else ""
-                )
+                return f"{why}, as {listed(lagging)} had not yet been seen to catch up" if is_by_lag else why
         return ""
+
+    def _why_no_second_site(self, effects: Sequence[Effect], stopped: set[str], now: int) -> str:
+        """With DR Auto-Sync, a commit needs both sites. PD should end that soon after ``wait-store-timeout``."""
+        if (sites := self._sites) is None:
+            return ""
+
+        def has_both(voters: Sequence[str]) -> bool:
+            pairs = itertools.product({*voters} & {*sites.first}, {*voters} & {*sites.second})
+            return any(has_majority(pair, effects, stopped) for pair in pairs)
+
+        if all(has_both(region.voters) for region in self._watch.regions):
+            self._both_sites_at = now
+            return ""
+        usual_ns = duration_ms(sites.settings, "wait-store-timeout", "1m") * MILLISECOND + _SWITCH_NS
+        needs_both = self._watch.sync_state in ("sync", "async_wait") and now < self._both_sites_at + usual_ns
+        return "kept the sites apart while DR Auto-Sync needed both" if needs_both else ""
 
     def _lags(self, group: int, node: str) -> bool:
         return node in self._returned and not self._returned[node].has_caught_up(group, node)
 
-    def _why_unreachable(self, faults: Sequence[ActiveFault]) -> str:
+    def _why_unreachable(self, effects: Sequence[Effect]) -> str:
         """No election helps clients that are cut off from a leader, because the other servers still hear it."""
         leaders = {*self._watch.regions_led(), self._watch.last_pd_leader}
-        nodes = {node for fault in faults for effect in fault.effects for node in _cut_from_clients(effect)}
+        nodes = {node for effect in effects for node in _cut_from_clients(effect)}
         return f"cut the clients off from {listed(sorted(nodes & leaders))}" if nodes & leaders else ""
 
 

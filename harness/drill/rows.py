@@ -20,11 +20,12 @@ from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, w
 from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.orders import Orders, Played
 from quorumquake.harness.drill.recovery import Recovery
-from quorumquake.harness.drill.service import ServiceLevel
+from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
 from quorumquake.nemesis.blast_radius import forbidden_nodes
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
+from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import NotApplicable, Topology
 
 if TYPE_CHECKING:  # it loads Docker
@@ -118,12 +119,14 @@ class Rows:
         played, forced = await self._play(steps) if steps else (await self._upgrade(ids), [])
         # The targets of a link are only one of its sides, and a step may have hit no server by name.
         nodes = [node for node in played.nodes if node in self._topology.servers]
-        hit = self._topology.servers if not nodes or any("to" in step.plan for step in steps) else nodes
+        hit = self._topology.servers if not nodes or any(has_sides(step.plan) for step in steps) else nodes
         why_unrepaired = self._why_in_force()
         ended = await self._recovery.after(row.name, hit, played.repair, is_last=is_last)
         if why_unrepaired:
             ended = replace(ended, whole=None, why_not_whole=why_unrepaired, why_unsettled=why_unrepaired)
-        self._record(replace(ended, why_unplayed=played.why_failed, forced=forced))
+        if forced:  # all regions have only just come back, and the rare reads have yet to prove that
+            await self._pause(WINDOW_NS)
+        self._record(replace(ended, time=self._clock.now(), why_unplayed=played.why_failed, forced=forced))
         return ended.why_unsettled and f"the cluster had not recovered from {row.name}: {ended.why_unsettled}"
 
     def _summary(self, steps: Sequence[PlannedFault]) -> str:
@@ -186,7 +189,15 @@ class Rows:
         """Carry out the steps. Also return when they left the cluster no way to serve."""
         nemesis = self._run.nemesis
         assert nemesis is not None
-        majorities = Majorities(nemesis, self._watch, self._clock, self._topology.pds, self._recovery.catch_up_of)
+        servers = self._run.features.spec.docker
+        majorities = Majorities(
+            nemesis,
+            self._watch,
+            self._clock,
+            self._topology.pds,
+            self._recovery.catch_up_of,
+            sites=servers.sites if servers else None,
+        )
         async with asyncio.TaskGroup() as group:
             following = group.create_task(majorities.follow())
             played = await self._orders.play(steps, nemesis)

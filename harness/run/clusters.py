@@ -93,9 +93,8 @@ def make_cluster(
         UsageError: there is no such bug, or the options do not go together with the cluster.
     """
     system = system or system_of(options)
-    for needs in [feature.server_needs(options) for feature in FEATURES]:
-        if needs.faults or needs.nemeses:
-            options = dataclasses.replace(options, nemesis=(*options.nemesis, *needs.nemeses), faults=needs.faults)
+    if added := [name for feature in FEATURES for name in feature.server_needs(options).nemeses]:
+        options = dataclasses.replace(options, nemesis=(*options.nemesis, *added))
     if options.bug is not None and options.bug not in BUGS:
         raise unknown_name("bug", options.bug, BUGS)
     proxy = Proxy() if needs_setup(options.nemesis, Setup.PROXY) else None  # it costs time
@@ -186,7 +185,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
     cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in of_checks
-    cluster.keeps_drift = options.faults is not None
+    cluster.keeps_drift = options.faults is not None or bool(options.rows)
     return cluster.in_zones(zones)
 
 

@@ -125,6 +125,7 @@ def plan_run(spec: RunSpec) -> Plan:
         schedule = feature.wrap_schedule(schedule, topology)
     if schedule.drill:
         prepare_for_drill(schedule.drill, cluster, Keyspace(workload.name, run_id))
+        notes += schedule.drill.notes
         # It ends with its last row, so this only serves the progress line and the estimates of memory and disk.
         spec = dataclasses.replace(spec, time_limit_s=float(schedule.drill.expected_ns // SECOND))
 

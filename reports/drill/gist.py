@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.text import count
-from quorumquake.harness.records.drill.table import Down
+from quorumquake.harness.records.drill.table import Down, Seconds
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
 from quorumquake.reports.drill.lines import FORCED, NO_FAILOVER, NOT_RUN, Line
 from quorumquake.reports.drill.result import Repeat
@@ -39,15 +39,20 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         unseen = seconds(0, max(down.seconds.most for down, _ in downs)).removeprefix("< ")
         return f"No measured failure stopped writes for more than {unseen}."
     down, line = max(outages, key=lambda outage: _rank(outage[0]))
-    longest = max(outages, key=lambda outage: outage[0].seconds.least)
+    longest = max(outages, key=lambda outage: _longest(outage[0]).least)
     failure = _in_sentence(line)
     if down.state == "failover" and any(row.aftermath for row in line.rows):  # writes may have been down before
         return f"After the disaster, writes were down for {_length(down)} ({failure})."
     if down.state == "failover":
         return f"The longest outage of writes lasted {_length(down)} ({failure})."
     if down.state == "forced":
-        return f"The longest outage of writes lasted {_length(down)} ({failure}), and was {FORCED}."
-    if down.state == "never":
+        which = "One of that row's outages" if down.longest else "It"
+        return f"The longest outage of writes lasted {_length(down)} ({failure}). {which} was {FORCED}."
+    if down.longest:
+        sentence = (
+            f"Writes were down for {_length(down, down.seconds)} in all ({failure}), and {NO_FAILOVER[down.state]}."
+        )
+    elif down.state == "never":
         sentence = f"Writes stayed down even after the repair, for {_length(down)} ({failure})."
     else:
         lasted = next(row.lasted for row in line.rows if row.down is down)
@@ -55,7 +60,7 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         sentence = f"Writes were down for {_length(down)} ({failure}), and did not return before {repair}."
     if others := {other.name for outage, other in outages if outage.state in NO_FAILOVER} - {line.name}:
         sentence += f" {count(len(others), 'more failure')} had no failover."
-    if longest[0].seconds.least > down.seconds.least:
+    if _longest(longest[0]).least > _longest(down).least:
         sentence += f" The longest outage lasted {_length(longest[0])} ({_in_sentence(longest[1])})."
     return sentence
 
@@ -65,11 +70,16 @@ def _in_sentence(line: Line) -> str:
 
 
 def _rank(down: Down) -> tuple[bool, bool, float]:
-    return down.state == "never", down.state == "until-repair", down.seconds.least
+    return down.state == "never", down.state == "until-repair", _longest(down).least
 
 
-def _length(down: Down) -> str:
-    text = seconds(down.seconds.least, None if down.state == "never" else down.seconds.most)
+def _longest(down: Down) -> Seconds:
+    return down.longest or down.seconds
+
+
+def _length(down: Down, time: Seconds | None = None) -> str:
+    time = time or _longest(down)
+    text = seconds(time.least, None if down.state == "never" else time.most)
     return text.replace(">", "more than").replace("<", "less than")
 
 

@@ -61,12 +61,14 @@ class Down(msgspec.Struct, frozen=True):
             to serve, and no failover has failed apart from that.
         regions: how many regions were seen to be down at some time.
         unseen: the longest further outage that could have gone unseen, because too little was tried.
+        longest: the longest of the outages that ``seconds`` adds up; None unless a row with steps had several.
     """
 
     state: Literal["none", "failover", "until-repair", "never", "forced"]
     seconds: Seconds
     regions: int = 0
     unseen: float = 0.0
+    longest: Seconds | None = None
 
 
 class Service(msgspec.Struct, frozen=True):

@@ -242,4 +242,6 @@ def test_the_outages_of_many_faults_add_up_and_a_forced_one_blames_nobody(outage
     found = with_steps(outages, faults, forced)
     assert_down(found, state, sum(end - begin for begin, end in outages), within=2)
     assert len(found.outages) == len(outages)
+    longest = found.down.longest or found.down.seconds
+    assert longest.least <= max(end - begin for begin, end in outages) <= longest.most < longest.least + 2
     assert state != "forced" or "left PD no majority" in remarks_on(found)[0]

@@ -113,7 +113,7 @@ def test_files_are_rows_that_stay_readable_without_them(tmp_path):
         instant='faults = [{ kind = "leader-transfer", key = 0 }]',
     )
     words = [word for path in paths for word in ("--scenario", str(path))]
-    options = ("--nodes", "3", "--payments", "10", "--seed", "1", "--failure-time", "10s")
+    options = ("--nodes", "3", "--payments", "5", "--seed", "1", "--failure-time", "10s")
     done = quorumquake("drill", *words, *options, "--limit", "both: down < 60s", cwd=tmp_path)
     assert done.returncode == ExitCode.UNKNOWN, done.stderr
     assert "outage forced by the faults" in " ".join(done.stdout.split())
@@ -124,7 +124,7 @@ def test_files_are_rows_that_stay_readable_without_them(tmp_path):
     both, late, instant = result.repeats[0].table.rows
     assert (both.down.state, both.nodes, result.limits[0].verdict) == ("forced", ["kv1", "kv2"], "holds")
     assert (late.state, instant.state) == ("unknown", "measured")
-    assert "2 s" in late.why
+    assert "never began" in late.why
     page = Path(result.page).read_text()
     assert "&lt;b&gt;Two" in page
     assert "<b>Two" not in page
