@@ -45,16 +45,28 @@ class SeenStores(NamedTuple):
         slow_scores: from 1 to 100; empty if the stores report none.
         evicted: the stores whose leaders PD moves away because they were slow; None if PD does not say.
         busy: the stores that get no leaders yet, as after a start.
+        leaders: how many of all regions each store leads.
     """
 
     states: Mapping[str, str]
     slow_scores: Mapping[str, int] = {}
     evicted: tuple[str, ...] | None = ()
     busy: tuple[str, ...] = ()
+    leaders: Mapping[str, int] = {}
+
+
+class SeenProcess(NamedTuple):
+    """A server's process: its start time, which reveals a restart, its CPU time since then, and its resident bytes."""
+
+    started: float
+    cpu_s: float
+    memory: int
 
 
 class Lookout(Protocol):
-    """Watches the regions of some keys. Only ``readmit`` changes the cluster."""
+    """Watches the regions of some keys. Only ``readmit`` changes the cluster. ``members`` names those of PD."""
+
+    members: Sequence[str]
 
     async def regions(self) -> list[SeenRegion] | None:
         """Return the regions of the watched keys, in key order. Just after a split, the list can have a gap."""
@@ -78,6 +90,10 @@ class Lookout(Protocol):
 
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Return the state that a replica of a region or of ``PD_GROUP`` reports, or why it reports none."""
+        ...
+
+    async def process(self, node: str) -> SeenProcess | None:
+        """Return what a server's metrics say of its process. Unlike the other queries, this one is costly."""
         ...
 
     async def timers(self) -> tuple[Timers, dict[str, str]]:
@@ -130,7 +146,7 @@ class Watch(Protocol):
         ...
 
     async def refresh(self) -> None:
-        """Ask each question once."""
+        """Make the attributes fresh."""
         ...
 
     async def poll_sync(self, *, is_last: bool = False) -> None:

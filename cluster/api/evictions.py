@@ -60,11 +60,10 @@ class Evictions:
             return []
         return [f"PD had evicted {listed(self._readmitted)} as slow before this run, which ended that eviction"]
 
-    async def begin(self) -> str:
-        """Return a warning if a store is evicted before the first fault, and stays so."""
-        evicted = list((await self._await_readmission()).evicted or ())
+    async def begin(self) -> None:
+        """Call this before the first fault. A store that stays evicted on the user's cluster is no error later."""
+        evicted = (await self._await_readmission()).evicted or ()
         self._earlier = () if self._is_ours else evicted
-        return f"PD had evicted {listed(evicted)} as slow before the test, so it led no region" if evicted else ""
 
     async def end(self) -> str:
         """Call this after the faults were undone. Return an error if a store stays evicted; otherwise nothing."""

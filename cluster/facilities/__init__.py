@@ -5,7 +5,7 @@ Such a cluster has a method ``facilities()``. A run reads the result only throug
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
@@ -59,7 +59,8 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
         holdings: measures the stores, if they were made for this run.
         preload: after ``start``, fills the cluster. It takes the workload's split keys, and a file for errors.
-        lookout: after ``start``, opens a drill's ``Lookout``, if the cluster is a TiKV that can have faults.
+        lookout: after ``start``, opens the ``Lookout`` of the run's watch, if the cluster is a TiKV.
+        pid_of: returns the process of a node's server, or 0, if the servers run on this machine.
     """
 
     meter: Meter | None = None
@@ -89,6 +90,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     holdings: Holdings | None = None
     preload: Callable[[Sequence[bytes], OnStep, BinaryIO], Coroutine[Any, Any, None]] | None = None
     lookout: OpenLookout | None = None
+    pid_of: Callable[[str], Awaitable[int]] | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

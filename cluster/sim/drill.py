@@ -23,6 +23,7 @@ class SimLookout:
         self, pd: Sequence[PdMember], tikv: Sequence[TikvServer], timers: Timers, keys: Sequence[bytes]
     ) -> None:
         self._pd = {member.name: member for member in pd}
+        self.members: Sequence[str] = list(self._pd)
         self._tikv = {server.name: server for server in tikv}
         self._timers = timers
         self._keys = keys
@@ -69,6 +70,9 @@ class SimLookout:
             return "it does not run"
         holder = self._pd[node] if group == PD_GROUP else self._tikv[node].peer(group)
         return "the store has no such replica" if holder is None else state_of(holder.raft)
+
+    async def process(self, node: str) -> None:
+        """Return nothing, because a simulated server is no process."""
 
     async def timers(self) -> tuple[Timers, dict[str, str]]:
         """Return the timers of the simulation."""

@@ -13,7 +13,7 @@ from urllib.parse import quote, urlsplit
 
 import httpx
 
-from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SeenRegion, SeenStores
+from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SeenProcess, SeenRegion, SeenStores
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.tikv.access import Access
@@ -22,12 +22,15 @@ from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv.settings.timers import failover_timers, positive_number
 from quorumquake.cluster.tikv.settings.values import Table, value_at
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
+from quorumquake.cluster.tikv.status.metrics_page import fetch_page, samples_in
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.text import either, printable
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.records.stalls.probes import ReplicaState
 
 _CALL_S: Final = 1.0
+_PAGE_S: Final = 5.0
+_OF_PROCESS: Final = ("process_start_time_seconds", "process_cpu_seconds_total", "process_resident_memory_bytes")
 _MOST_REGIONS: Final = 10_000
 _EVICTOR: Final = "evict-slow-store-scheduler"
 _CLEAN_UP_S: Final = 1.0  # a removed scheduler saves its state once more, which must not replace that of the new one
@@ -73,6 +76,7 @@ class TikvLookout:
         self, pd_addresses: Sequence[str], access: Access, name_at: Callable[[str], str], keys: Sequence[bytes]
     ) -> None:
         self._members = {name_at(address): address for address in pd_addresses}
+        self.members: Sequence[str] = list(self._members)
         self._api = _Api(list(self._members.values()), _CALL_S, access)
         self._http = access.http_client(_CALL_S)
         self._access = access
@@ -134,6 +138,7 @@ class TikvLookout:
         with contextlib.suppress(*_QUERY_ERRORS):
             states: dict[str, str] = {}
             scores: dict[str, int] = {}
+            leaders: dict[str, int] = {}
             busy: list[str] = []
             for entry in (await self._api.get("/stores"))["stores"]:
                 store = entry["store"]
@@ -141,11 +146,13 @@ class TikvLookout:
                 states[name] = store["state_name"]
                 if score := entry.get("status", {}).get("slow_score"):
                     scores[name] = int(score)
+                if (led := entry.get("status", {}).get("leader_count")) is not None:
+                    leaders[name] = int(led)
                 if entry.get("status", {}).get("is_busy"):
                     busy.append(name)
                 if status := store.get("status_address"):
                     self._status_urls[name] = self._access.url(reachable_status_address(store["address"], status))
-            return SeenStores(states, scores, await self._evicted(scores), tuple(busy))
+            return SeenStores(states, scores, await self._evicted(scores), tuple(busy), leaders)
         return None
 
     async def _evicted(self, scores: Mapping[str, int]) -> tuple[str, ...] | None:
@@ -190,6 +197,16 @@ class TikvLookout:
         except _QUERY_ERRORS as error:
             return printable(f"its etcd reveals no status ({type(error).__name__})")
         return ReplicaState(role, term, "", committed, committed, applied, epoch=(0, 0))
+
+    async def process(self, node: str) -> SeenProcess | None:
+        """Fetch the page of metrics of a store or a member of PD."""
+        with contextlib.suppress(*_QUERY_ERRORS):
+            url = self._access.url(self._members[node]) if node in self._members else self._status_urls[node]
+            page = await fetch_page(self._http, f"{url}/metrics", _PAGE_S, may_compress=False)
+            found = {sample.name: sample.value for sample in samples_in(page or b"", "|".join(_OF_PROCESS))}
+            started, cpu_s, memory = (found[name] for name in _OF_PROCESS)
+            return SeenProcess(started, cpu_s, int(memory))
+        return None
 
     async def timers(self) -> tuple[Timers, dict[str, str]]:
         """Read the configuration of PD and of each store. Where the stores differ, the text has all values."""

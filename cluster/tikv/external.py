@@ -33,6 +33,7 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.client_links import cut_capability, driver_capabilities
 from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.cluster.tikv.status.meter import StoreMeter
@@ -99,7 +100,9 @@ class ExternalCluster:
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""
-        return Facilities(meter=self.meter, proxy=self.proxy, routes=self.routes, names=self.access.names)
+        lookout = partial(TikvLookout, self.pd_addresses, self.access, str) if self.pd_addresses else None
+        names = self.access.names
+        return Facilities(meter=self.meter, proxy=self.proxy, routes=self.routes, names=names, lookout=lookout)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Check the access, fetch versions and stores from PD, and route the stores through the proxy if there is one.

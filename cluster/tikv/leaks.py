@@ -103,7 +103,7 @@ class StoreHoldings:
         return [
             Usage(time_ns, node, **used)
             for node in stores
-            if (pid := await self._pid_of(node)) and (used := usage_of(pid, DATA if may_read_disks() else ""))
+            if (pid := await self.pid_of(node)) and (used := usage_of(pid, DATA if may_read_disks() else ""))
         ]
 
     async def read(self, time_ns: int, nodes: Collection[str] | None, suspects: Collection[str]) -> list[Reading]:
@@ -135,7 +135,8 @@ class StoreHoldings:
         epochs = {region.id: region.epoch for region in regions if info.id in region.stores}
         return _Store(self._name_at(info.address), url, epochs, info.version, idle.get(info.id, 0))
 
-    async def _pid_of(self, node: str) -> int:
+    async def pid_of(self, node: str) -> int:
+        """Return the process of a node's server; 0 if it is no process of this machine."""
         return (await self._hosts[node].state()).pid if self._shares_machine and node in self._hosts else 0
 
     async def _read(self, client: httpx.AsyncClient, store: _Store, empty: Reading) -> Reading:
@@ -143,7 +144,7 @@ class StoreHoldings:
             empty.unseen.update(dict.fromkeys(HOLDINGS, "the store did not answer"))
             return empty
         reading = gauges_in(page, empty, len(store.epochs) + store.preloaded, store.version)
-        pid = await self._pid_of(store.node)
+        pid = await self.pid_of(store.node)
         for holding, folder in ((leaks.SNAPSHOT_FILES, "snap"), (leaks.IMPORT_FILES, "import")):
             try:
                 files = list(seen_by(pid, f"{DATA}/{folder}").iterdir())

@@ -163,6 +163,7 @@ class DockerCluster(ClusterWithAbilities):
             postpone_stop=self.postpone_stop,
             lacks_auto_sync=self._origin != "existing" and not self.layout.options.sites,
             holdings=holdings if self._origin == "for a run" else None,
+            pid_of=holdings.pid_of if self.shares_machine else None,
             preload=self.preloader.fill,
             save_data=save if self._origin == "for a run" else None,
         )

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 from quorumquake.cluster.api.evictions import Evictions
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, Feature, StopMode
+from quorumquake.harness.records.series import SERIES
+from quorumquake.harness.watch.beginning import warnings_at_start
 from quorumquake.harness.watch.leaders import record_leaders
 from quorumquake.harness.watch.watch import ClusterWatch
 
@@ -31,17 +33,27 @@ class Watching(Feature):
                 keys = self.settings.watched_keys or sorted(set(run.workload.keys()))
                 self._watch.open(open_lookout(keys), len(keys))
                 stack.push_async_callback(self._watch.lookout.close)
-                if choice.real_tikv and not choice.new_servers and run.cluster.nodes:
-                    await stack.enter_async_context(self._without_evictions(self._watch))
+                if choice.real_tikv and not choice.new_servers:
+                    if run.cluster.nodes:  # otherwise the run injects no fault into a server
+                        await stack.enter_async_context(self._without_evictions(self._watch))
+                    await self._warn_of_earlier_damage(self._watch)
             yield
+
+    async def _warn_of_earlier_damage(self, watch: ClusterWatch) -> None:
+        run = self.run
+        known = run.cluster.describe().get("start_warnings", ())  # these reach the results with the description
+        found = await warnings_at_start(watch.lookout, with_balance=not known)
+        for warning in found:
+            run.warn(warning)
+        for warning in (*known, *found):
+            run.watcher.say(warning)
 
     @contextlib.asynccontextmanager
     async def _without_evictions(self, watch: ClusterWatch) -> AsyncIterator[None]:
         """Readmit slow stores on a cluster that the harness has created. On another one, only report them."""
         run, is_ours = self.run, self.spec.cluster_choice.owned
         evictions = Evictions(watch.lookout, is_ours=is_ours, say=run.watcher.say, must_stop=self._has_ended_early)
-        if warning := await evictions.begin():
-            run.warn(warning)
+        await evictions.begin()
         yield
         if error := await evictions.end():
             if any(map(run.is_stopping, (StopMode.WIND_DOWN, StopMode.ABORT))):  # it fails for another reason
@@ -61,5 +73,16 @@ class Watching(Feature):
         assert run.folder is not None
         async with asyncio.TaskGroup() as group:
             group.create_task(record_leaders(run.cluster.faults, run.folder, clock, run.warn))
-            if self._watch and self.settings.is_timed and not run.cluster.deterministic and sys.platform == "linux":
-                group.create_task(self._watch.measure_strain())
+            if self._watch and not run.cluster.deterministic:
+                from quorumquake.harness.watch.sampler import Sampler  # noqa: PLC0415 (psutil is slow to load)
+
+                folder = run.folder
+                sampler = Sampler(self._watch, run.cluster, lambda sample: SERIES.append(folder, [sample]))
+                for follow in (sampler.follow, sampler.follow_machine, sampler.follow_remote_servers):
+                    group.create_task(self._warn_of_failure(follow, clock))
+
+    async def _warn_of_failure(self, follow: Callable[[], Awaitable[None]], clock: Clock) -> None:
+        try:
+            await follow()
+        except Exception as error:  # noqa: BLE001 (no verdict needs the series)
+            self.run.warn(f"{SERIES.name} is incomplete from {clock.now() / SECOND:.0f} s on: {describe(error)[0]}")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import platform
-import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
@@ -14,7 +13,7 @@ from quorumquake.cluster.api.drill import Lookout, SeenRegion, SeenStores
 from quorumquake.harness.core.text import count, either, size
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.records.drill.disaster_entries import State
-from quorumquake.harness.records.drill.entries import Entry, Event, Regions, Strain
+from quorumquake.harness.records.drill.entries import Entry, Event, Regions
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.tuning import usable_cores
 
@@ -23,7 +22,6 @@ _SERVERS_NS: Final = 500 * MILLISECOND
 _SYNC_NS: Final = 200 * MILLISECOND
 _MODE_NS: Final = 10 * SECOND  # between two questions to a PD that has shown no state of DR Auto-Sync
 _COUNT_NS: Final = 30 * SECOND
-_STRAIN_NS: Final = 2 * SECOND
 
 
 class ClusterWatch:
@@ -51,7 +49,9 @@ class ClusterWatch:
         self.lookout, self._keys = lookout, keys
 
     async def refresh(self) -> None:
-        """Ask each question once."""
+        """Ask each question once, unless ``closely`` does."""
+        if self._loops:
+            return
         now = self.clock.now()
         await asyncio.gather(self._poll_stores(now), self._poll_regions(now), self._poll_pd(now), self._poll_mode(now))
 
@@ -60,8 +60,7 @@ class ClusterWatch:
         """Poll quickly. Each kind of request has a task of its own, so that one that hangs delays no other kind."""
         self._users += 1
         try:
-            if not self._loops:
-                await self.refresh()
+            await self.refresh()
             polls = {
                 self._count_regions: _COUNT_NS,
                 self._poll_regions: _REGIONS_NS,
@@ -168,17 +167,6 @@ class ClusterWatch:
                 self.on_sync(State(self.clock.now(), self._answered["sync"], state, number))
             self.sync_state, self._sync_number, self._answered["sync"] = state, number, began
 
-    async def measure_strain(self) -> None:
-        """Report the load of the machine until the task is cancelled."""
-        before = _read_times()
-        while True:
-            await self.clock.sleep_until(self.clock.now() + _STRAIN_NS)
-            now = _read_times()
-            idle, total, own, passed = (new - old for new, old in zip(now, before, strict=True))
-            if total > 0:
-                self.on_change(Strain(self.clock.now(), round(idle / total, 3), round(own / passed, 3)))
-            before = now
-
 
 def _places(regions: list[SeenRegion]) -> list[tuple[int, range, str]]:
     return [(region.id, region.keys, region.leader) for region in regions]
@@ -188,12 +176,3 @@ def _describe_machine() -> str:
     room = Memory().shared(with_swap=False)
     memory = f", {size(room.total)} of memory" if room and room.total else ""
     return f"{count(usable_cores(), 'core')}{memory}, {platform.system()} on {platform.machine()}"
-
-
-def _read_times() -> tuple[float, float, float, float]:
-    """Return the idle and all CPU time of a Linux machine, this process's CPU time, and the time."""
-    import psutil  # noqa: PLC0415 (slow, and `check` imports this module)
-
-    times = psutil.cpu_times()._asdict()
-    total = sum(times.values()) - times["guest"] - times["guest_nice"]  # "user" and "nice" include these
-    return times["idle"] + times["iowait"], total, time.process_time(), time.monotonic()  # a wait for the disk is idle

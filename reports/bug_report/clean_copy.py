@@ -32,6 +32,7 @@ from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
 from quorumquake.harness.records.leaders import LEADERS
+from quorumquake.harness.records.series import SERIES
 from quorumquake.harness.stored.formats import Content
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.bug_report.redaction import without_cluster_details
@@ -90,6 +91,7 @@ class CleanCopy:
         if not self.hides_cluster:
             self._copy_records(leading)
             self._copy(self._clean_json, source.reach)
+            self._copy_records([SERIES])
             self._copy_records([record for record in records if isinstance(record, Record)])
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
             self._copy_records(records)

@@ -57,6 +57,7 @@ from quorumquake.reports.run.sections import kind_rows, leaders_section, outage_
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.servers.leaders import leader_moves, leader_terms, read_leaders
 from quorumquake.reports.servers.node_logs import LogWindows, NodeLogs
+from quorumquake.reports.servers.series import read_series, series_notes
 from quorumquake.reports.statistics.overview import Overview, overview
 from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.timeline.embed import build_timeline
@@ -159,6 +160,7 @@ def render_report(
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     story = build_story(folder, results, history)
+    series = read_series(folder, *history.time[[0, -1]].tolist()) if history.n else read_series(None)
     evidence = show_anomalies(history, results, windows, traces)
     make_timeline = functools.partial(
         build_timeline,
@@ -171,6 +173,8 @@ def render_report(
         names=node_names(spec.get("description"), history),
         requests=RequestTrace(folder) if folder else None,
         story=story,
+        series=series,
+        folder=folder,
     )
     statistics, timeline = compute_both(
         lambda: statistics_sections(spec, history, seen, leaders),
@@ -182,6 +186,7 @@ def render_report(
         seen,
         spec,
         sections,
+        series_notes(series),
         facts=facts or {},
         incidents=show_incidents(history, results, traces),
         evidence=evidence,
@@ -212,6 +217,7 @@ def _render_long_run(
         seen,
         spec,
         sections,
+        series_notes(read_series(folder)),
         facts=run_facts(folder),
         length_ns=seen.duration_ns,
         incidents=[(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents],
@@ -246,7 +252,12 @@ def _threads(spec: Mapping[str, Any]) -> int:
 
 
 def _render(
-    results: Results, seen: Overview, spec: Mapping[str, Any], sections: Sequence[Section], **values: Any
+    results: Results,
+    seen: Overview,
+    spec: Mapping[str, Any],
+    sections: Sequence[Section],
+    of_servers: list[tuple[str, str]],
+    **values: Any,
 ) -> str:
     """Render the report's HTML from the results, the overview, the features' sections and further ``values``."""
     placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
@@ -267,7 +278,7 @@ def _render(
         results=results,
         seen=seen,
         story_leads=story_leads,
-        notes=_notes(spec, results, seen, story_leads=story_leads),
+        notes=_notes(spec, results, seen, story_leads=story_leads) + of_servers,
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         missed=missed_line(results),
         sections=placed,

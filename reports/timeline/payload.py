@@ -15,6 +15,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.record import Folder
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
@@ -24,6 +25,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.traces import PLACEHOLDER
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.reports.servers.node_logs import NodeLogs
+from quorumquake.reports.servers.series import Series
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.timeline.accesses import AccessCollector, Call, stores_of
 from quorumquake.reports.timeline.blocks import (
@@ -38,6 +40,7 @@ from quorumquake.reports.timeline.blocks import (
 )
 from quorumquake.reports.timeline.hits import HitFinder, Hits
 from quorumquake.reports.timeline.scene import KeptOperations, Scene, find_invocations, select_operations
+from quorumquake.reports.timeline.servers import describe_servers, read_drill_rows
 from quorumquake.reports.words.operations import Traces
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
@@ -61,6 +64,8 @@ class Extras(msgspec.Struct, frozen=True):
     names: Mapping[str, str] = {}
     requests: RequestTrace | None = None
     story: Story | None = None
+    series: Series = msgspec.field(default_factory=Series)
+    folder: Folder | None = None
 
 
 def build_payload(history: History, results: Results, extras: Extras) -> str:
@@ -83,6 +88,8 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         "faults": scene.describe_faults(),
         "leaders": scene.describe_leaders(extras.leaders),
         "states": scene.describe_states(),
+        "servers": describe_servers(extras.series, scene.origin, scene.end),
+        "drillRows": read_drill_rows(extras.folder, scene.origin),
         "logSeconds": list(logs),
         "traceUrl": extras.traces.url.split(PLACEHOLDER) if extras.traces.url else [],
     }

@@ -85,12 +85,12 @@ class PdFaults:
         """Ask PD for the leaders. If PD does not answer, it has no known leader, and the regions stay as they were."""
         self._pd_leader = await self._api.leader()
         try:
-            stores: list[StoreInfo] = await self._api.stores()
-            self._regions = await self._api.regions()
+            regions = await self._api.regions()
+            if any(store not in self._stores for region in regions for store in region.stores):
+                self._stores = {store.id: self._name_at(store.address) for store in await self._api.stores()}
+            self._regions = regions
         except PdError:
             self._pd_leader = None
-            return
-        self._stores = {store.id: self._name_at(store.address) for store in stores}
 
     def pd_leader(self) -> str | None:
         """The leader of PD, as of the last ``look``."""

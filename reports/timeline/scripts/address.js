@@ -1,4 +1,5 @@
 // The view, and the address that keeps it: #op=434&from=2.85&to=2.91&key=2&process=7&node=kv1&outcome=ok
+// A drill links to one of its rows with #row=NAME.
 
 import { clamp, OUTCOMES, SECOND } from "./text.js";
 
@@ -49,7 +50,7 @@ export function firstView(data) {
  */
 export function readAddress(data, hash) {
   const given = new URLSearchParams(hash.slice(1));
-  if (!["op", "from", "to", ...FILTERS].some((name) => given.get(name))) return null;
+  if (!["op", "from", "to", "row", ...FILTERS].some((name) => given.get(name))) return null;
   const view = firstView(data);
   for (const name of FILTERS) view[name] = given.get(name) ?? "";
   view.key = data.keyOf(view.key);
@@ -58,7 +59,9 @@ export function readAddress(data, hash) {
   view.op = wanted ? data.number.indexOf(Number(wanted)) : -1;
   const unit = data.index.timed ? SECOND : 1;
   const [from, to] = ["from", "to"].map((name) => Number.parseFloat(given.get(name) ?? "") * unit);
-  if (from < to && Number.isFinite(to - from)) Object.assign(view, limitSpan(data, [from, to]));
+  const row = data.index.drillRows.find((term) => term[2] === given.get("row"));
+  if (row) Object.assign(view, frame(data, [row[0], row[1]]));
+  else if (from < to && Number.isFinite(to - from)) Object.assign(view, limitSpan(data, [from, to]));
   else if (view.op >= 0) Object.assign(view, frameOperation(data, view.op));
   return { view, missing: view.op < 0 ? wanted.slice(0, 40) : "" };
 }

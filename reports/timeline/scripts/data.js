@@ -100,7 +100,8 @@ export class Data {
     this.recordsNodes = index.stores.some((nodes) => nodes.length > 0);
     const leaders = index.leaders.flatMap((group) => group.terms.map((term) => term[2]));
     const targets = index.faults.flatMap((fault) => fault.nodes);
-    this.nodes = [...new Set([...index.stores.flat(), ...targets, ...leaders])].sort(byName);
+    const measured = index.servers.measures.flatMap(([, servers]) => servers.map(([node]) => node));
+    this.nodes = [...new Set([...index.stores.flat(), ...targets, ...leaders, ...measured])].sort(byName);
     this.fastest = index.length.reduce((least, length) => (length > 0 ? Math.min(least, length) : least), index.end);
     this.slowest = index.length.reduce((most, length) => Math.max(most, length), this.fastest);
   }

@@ -4,6 +4,7 @@ import { drawMarks } from "./hits.js";
 import { AXIS_HEIGHT } from "./layout.js";
 import { drawOverview } from "./overview.js";
 import { Painter } from "./paint.js";
+import { drawStrips } from "./series.js";
 import { clamp, duration, OUTCOMES, part, SECOND } from "./text.js";
 
 /** @import { Data } from "./data.js" */
@@ -104,6 +105,7 @@ export class Chart {
     paint.clipped(left, 0, width - left, height, () => {
       this.#drawGaps(paint);
       this.#drawBands(paint);
+      drawStrips(paint, this);
       this.#drawBars(paint, this.hidden, "line");
       for (const [code, outcome] of OUTCOMES.entries()) {
         const ops = this.visible.filter((op) => this.data.index.outcome[op] === code);
@@ -120,9 +122,10 @@ export class Chart {
   /** @param {Painter} paint */
   #drawRows(paint) {
     const { width, left, headings, rows, latency } = this.layout;
-    for (const { text, y } of headings) {
+    for (const { text, remark, y } of headings) {
       paint.use("line").fill(0, y, width, 1);
-      paint.use("ink").write(text, 0, y + 9, { weight: 650 });
+      const x = paint.use("ink").write(text, 0, y + 9, { weight: 650 }) + 8;
+      paint.use("muted").write(remark, x, y + 9, { room: width - x });
     }
     for (const [number, { text, y, height }] of rows.entries()) {
       if (number % 2) paint.use("soft", 0.6).fill(0, y, width, height);
@@ -152,9 +155,10 @@ export class Chart {
       const text = timed
         ? `${origin === "0" ? "" : "+"}${((tick * step) / SECOND).toFixed(places)} s`
         : `${tick * step}`;
-      paint.use("line", 0.8).fill(x, AXIS_HEIGHT - 4, 1, height - AXIS_HEIGHT);
+      paint.use("line", 0.8).fill(x, AXIS_HEIGHT - 4, 1, height - AXIS_HEIGHT - (this.layout.strips.length ? 12 : 0));
       const align = x > width - text.length * 3 ? "right" : x < left + 4 ? "left" : "center";
       paint.use("muted").write(text, x, 10, { align });
+      if (this.layout.strips.length) paint.write(text, x, height - 8, { align });
     }
     if (!timed) paint.use("muted").write("entry", 0, 10);
   }

@@ -1,6 +1,8 @@
-// Arranges the rows of the chart from top to bottom: incidents, clients, faults of each node, leaders, latency.
+// Arranges the rows of the chart from top to bottom: incidents, clients, faults of each node, the machine, PD's
+// view, leaders, latency, and the series of the servers.
 
 import { spanOfIncident } from "./address.js";
+import { chooseServers, MEASURES, rangeOf } from "./series.js";
 import { byName, clamp } from "./text.js";
 
 /** @import { Data } from "./data.js" */
@@ -8,6 +10,8 @@ import { byName, clamp } from "./text.js";
 export const AXIS_HEIGHT = 22;
 const HEADING_HEIGHT = 19;
 const ROW_HEIGHT = 15;
+const STRIP_HEIGHT = 16;
+const MACHINE_HEIGHT = 24;
 const FAULT_ROWS = 24;
 const LEVELS = 3; // of bands that overlap in one row
 const HUES = [210, 150, 275, 45, 185, 325, 95, 240];
@@ -25,13 +29,17 @@ export function arrange(data, view, width) {
     headings: [],
     rows: [],
     bands: [],
+    strips: [],
     laneTop: [],
     laneHeight: 0,
     latency: null,
   };
   addIncidents(layout, data);
+  addDrillRows(layout, data);
   addClients(layout, data, view);
   addFaults(layout, data, view);
+  addMachine(layout, data);
+  addViews(layout, data, view);
   addStates(layout, data);
   addLeaders(layout, data, view);
   if (data.index.timed && data.size) {
@@ -39,13 +47,14 @@ export function arrange(data, view, width) {
     layout.latency = { y: layout.height, height: 64 };
     layout.height += 64;
   }
-  layout.height += 4;
+  addMeasures(layout, data, view);
+  layout.height += layout.strips.length ? AXIS_HEIGHT : 4;
   return layout;
 }
 
 /** @param {Layout} layout @param {string} text */
-function addHeading(layout, text) {
-  layout.headings.push({ text, y: layout.height + 3 });
+function addHeading(layout, text, remark = "") {
+  layout.headings.push({ text, remark, y: layout.height + 3 });
   layout.height += HEADING_HEIGHT;
 }
 
@@ -130,7 +139,7 @@ function addFaults(layout, data, view) {
 
 /** @param {Layout} layout @param {Data} data */
 function addStates(layout, data) {
-  const { states } = data.index;
+  const states = data.index.states.length ? data.index.states : data.index.servers.syncStates;
   if (!states.length) return;
   const names = [...new Set(states.map((each) => each[2]))];
   const bands = states.map(([begin, end, state]) => ({
@@ -148,18 +157,91 @@ function addStates(layout, data) {
 
 /** @param {Layout} layout @param {Data} data @param {View} view */
 function addLeaders(layout, data, view) {
-  if (data.index.leaders.length) addHeading(layout, "Leaders");
-  for (const { group, terms } of data.index.leaders) {
+  const { leaders, servers } = data.index;
+  const groups = leaders.length || !servers.pdLeaders.length ? leaders : [{ group: "PD", terms: servers.pdLeaders }];
+  if (groups.length) addHeading(layout, "Leaders");
+  for (const { group, terms } of groups) {
     const bands = terms.map(([begin, end, node]) => ({
       begin,
       end,
       text: node,
-      tip: `${node} led ${group}, ${data.period(begin, end)}\nLeaders are recorded once a second.`,
+      tip: `${node} led ${group}, ${data.period(begin, end)}${leaders.length ? "\nLeaders are recorded once a second." : ""}`,
       colour: `hsl(${HUES[data.nodes.indexOf(node) % HUES.length]} 55% 52%)`,
       form: /** @type {const} */ ("solid"),
       faded: Boolean(view.node) && node !== view.node,
     }));
     const isTight = layout.width < NARROW || group.length > LONGEST_ROW_NAME;
     addRow(layout, isTight ? group.replace("region ", "r") : group, bands);
+  }
+}
+
+/** Shorten the name of a server at its start, because addresses and pods differ at their end. @param {string} node */
+function rowName(node) {
+  return node.length > LONGEST_ROW_NAME ? `…${node.slice(2 - LONGEST_ROW_NAME)}` : node;
+}
+
+/** @param {Data} data @param {Term[]} terms @param {string} subject @param {(word: string) => string} colourOf */
+function bandsOf(data, terms, subject, colourOf) {
+  return terms.map(([begin, end, text]) => ({
+    begin,
+    end,
+    text,
+    tip: `${subject}: ${text}, ${data.period(begin, end)}`,
+    colour: colourOf(text),
+    form: /** @type {const} */ ("solid"),
+    faded: false,
+  }));
+}
+
+/** @param {Layout} layout @param {Data} data */
+function addDrillRows(layout, data) {
+  const bands = bandsOf(data, data.index.drillRows, "The drill's row, with its recovery", () => "info");
+  if (bands.length) addRow(layout, "drill", bands);
+}
+
+/** @param {Layout} layout @param {string} text @param {Omit<Strip, "y">} strip */
+function addStrip(layout, text, strip) {
+  layout.strips.push({ ...strip, y: layout.height });
+  layout.rows.push({ text, y: layout.height, height: strip.height });
+  layout.height += strip.height;
+}
+
+/** @param {Layout} layout @param {Data} data */
+function addMachine(layout, data) {
+  const { busy, overloads } = data.index.servers;
+  if (!busy.length) return;
+  addHeading(layout, "Machine", "of the harness; red above 90 % of its CPU");
+  addStrip(layout, "CPU", { node: "", measure: MEASURES.busy, top: 1, levels: busy, height: MACHINE_HEIGHT });
+  const bands = bandsOf(data, overloads, "The machine", () => "bad");
+  if (bands.length) addRow(layout, "", bands);
+}
+
+/** Give a row to each store that was not always up, and one to all others. @param {Layout} layout @param {Data} data @param {View} view */
+function addViews(layout, data, view) {
+  const views = data.index.servers.views.filter(([store]) => !view.node || store === view.node);
+  if (!views.length) return;
+  const own = views.filter(([, terms]) => view.node || terms.some((term) => term[2] !== "Up"));
+  const usual = views.find((store) => !own.includes(store));
+  const colourOf = (/** @type {string} */ word) => (word === "Up" ? "line" : word.includes("evicted") ? "bad" : "fail");
+  addHeading(layout, "PD's view of the stores");
+  for (const [store, terms] of own.sort(([a], [b]) => byName(a, b)))
+    addRow(layout, rowName(store), bandsOf(data, terms, store, colourOf));
+  if (usual) addRow(layout, own.length ? "others" : "all", bandsOf(data, usual[1], "These stores", colourOf));
+}
+
+/** The strips of a measure share one scale. @param {Layout} layout @param {Data} data @param {View} view */
+function addMeasures(layout, data, view) {
+  for (const [name, servers] of data.index.servers.measures) {
+    const shown = chooseServers(servers, view);
+    if (!shown.length) continue;
+    const measure = MEASURES[name];
+    const top = Math.max(measure.least, ...shown.map(([, levels]) => rangeOf(levels)[1]));
+    const choice =
+      view.node || shown.length === servers.length
+        ? ""
+        : `; the ${shown.length} of ${servers.length} that changed most`;
+    addHeading(layout, measure.title, `0 to ${measure.say(top)}${choice}`);
+    const height = view.node ? 2 * STRIP_HEIGHT : STRIP_HEIGHT;
+    for (const [node, levels] of shown) addStrip(layout, rowName(node), { node, measure, top, levels, height });
   }
 }

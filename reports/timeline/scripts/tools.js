@@ -3,6 +3,7 @@
 import { FILTERS, limitSpan } from "./address.js";
 import { listen } from "./gestures.js";
 import { explainMarks } from "./hits.js";
+import { describeStrip } from "./series.js";
 import { byName, clamp, duration, OUTCOMES, part } from "./text.js";
 
 /** @import { Data } from "./data.js" */
@@ -73,11 +74,12 @@ export function setUpTools(timeline) {
 /** Say what is at a point of the chart. @param {Timeline} timeline @param {number} x @param {number} y */
 function showTip({ chart, data }, x, y) {
   const band = chart?.bandAt(x, y);
-  const op = band ? -1 : (chart?.operationAt(x, y, 4) ?? -1);
+  const text = band?.tip ?? (chart ? describeStrip(chart, x, y) : "");
+  const op = text ? -1 : (chart?.operationAt(x, y, 4) ?? -1);
   const tip = part("tip");
   part("chart").style.cursor = op < 0 ? "grab" : "pointer";
-  tip.hidden = op < 0 && !band;
-  if (band) tip.textContent = band.tip;
+  tip.hidden = op < 0 && !text;
+  if (text) tip.textContent = text;
   else if (op >= 0) {
     const { index } = data;
     const took = index.timed && index.length[op] >= 0 ? ` after ${duration(index.length[op])}` : "";

@@ -33,6 +33,38 @@ interface Proof {
   edges: [source: number, target: number, label: string][];
 }
 
+type Level = [begin: number, end: number, value: number];
+type Term = [begin: number, end: number, word: string];
+
+/** What real servers and the machine did. Nothing was measured between two spans. */
+interface Servers {
+  busy: Level[];
+  overloads: Term[];
+  /** PD's view of each store. */
+  views: [store: string, terms: Term[]][];
+  pdLeaders: Term[];
+  syncStates: Term[];
+  measures: [name: string, servers: [node: string, levels: Level[]][]][];
+}
+
+/** How to draw a series: the `least` top of its scale, and the value from which it is red. */
+interface Measure {
+  title: string;
+  least: number;
+  alarm?: number;
+  say(value: number): string;
+}
+
+/** The series of one server, or without a `node` of the machine. */
+interface Strip {
+  node: string;
+  measure: Measure;
+  top: number;
+  levels: Level[];
+  y: number;
+  height: number;
+}
+
 /** The first block. Then follow the blocks of operations, of keys, and of logs. */
 interface Index {
   timed: boolean;
@@ -66,9 +98,11 @@ interface Index {
   laneOf: number[];
   lanes: string[];
   faults: Fault[];
-  leaders: { group: string; terms: [begin: number, end: number, node: string][] }[];
-  /** PD's states of DR Auto-Sync. */
-  states: [begin: number, end: number, state: string][];
+  leaders: { group: string; terms: Term[] }[];
+  /** PD's states of DR Auto-Sync in a disaster, which are more exact than those of `servers`. */
+  states: Term[];
+  servers: Servers;
+  drillRows: Term[];
   incidents: Incident[];
   proofs: Proof[];
   /** The operations of the story. The page opens with the first of them in the panel. */
@@ -169,9 +203,10 @@ interface Layout {
   width: number;
   height: number;
   left: number;
-  headings: { text: string; y: number }[];
+  headings: { text: string; remark: string; y: number }[];
   rows: { text: string; y: number; height: number }[];
   bands: Band[];
+  strips: Strip[];
   /** The top of each lane of clients; undefined if the filter hides it. */
   laneTop: (number | undefined)[];
   laneHeight: number;
