@@ -28,6 +28,7 @@ class Detail:
         printed_plot: the plot again, for the appendix on paper. A page may have each id only once.
         steps: each with its time, what happened, and the setting that governs the wait.
         runs: with repeats, the seed, the address of the report and the figures of each run.
+        timeline: the address of this failure in the timeline of its run.
     """
 
     seed: int
@@ -36,6 +37,7 @@ class Detail:
     steps: list[tuple[str, str, str]]
     facts: dict[str, str]
     runs: list[tuple[int, str, list[str]]]
+    timeline: str
 
 
 def detail_of(number: int, line: Line, repeats: Sequence[Repeat]) -> Detail | None:
@@ -54,12 +56,17 @@ def detail_of(number: int, line: Line, repeats: Sequence[Repeat]) -> Detail | No
         steps=[(bounds(step.at.least, step.at.most), step.what, step.setting) for step in row.steps],
         facts=_facts(row),
         runs=[(run.seed, report_address(run), _figures(run_row)) for run_row, run in pairs] if pairs[1:] else [],
+        timeline=f"{report_address(_run_with(row, repeat))}#row={quote(row.failure, safe='')}",
     )
 
 
 def report_address(repeat: Repeat) -> str:
     """Return the address of a run's report, relative to the page of the drill; empty if the run did not begin."""
     return repeat.folder and f"./{quote(repeat.folder)}/{REPORT}"
+
+
+def _run_with(row: Row, repeat: Repeat) -> Repeat:
+    return next((run for run in repeat.further if run.table and row in run.table.rows), repeat)
 
 
 def _badness(row: Row) -> tuple[bool, float]:

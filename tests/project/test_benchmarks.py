@@ -10,7 +10,15 @@ import pytest
 from quorumquake.harness.records.results import Results
 
 BENCHMARKS = Path(__file__).resolve().parents[2] / "benchmarks"
-NEEDS_A_CLUSTER = {"bench_client_go", "bench_deep_run", "bench_driver", "bench_sql", "bench_throughput", "bench_trace"}
+NEEDS_A_CLUSTER = {
+    "bench_client_go",
+    "bench_deep_run",
+    "bench_driver",
+    "bench_sql",
+    "bench_throughput",
+    "bench_trace",
+    "bench_watch",
+}
 SMALL = {
     "bench_check": ["200"],
     "bench_cycles": ["200"],

@@ -44,13 +44,6 @@ class UnsafeRecovery(NamedTuple):
 class RecoveryApi(PdApi):
     """A client of PD for disasters. All methods raise ``PdError``."""
 
-    async def sync_state(self) -> tuple[str, int]:
-        """Return the state of DR Auto-Sync, and its number."""
-        found = (await self._ask("GET", "/replication_mode/status")).get("dr-auto-sync") or {}
-        if not found.get("state"):
-            raise PdError("PD is not in the mode dr-auto-sync")
-        return found["state"], found.get("state_id", 0)
-
     async def end_auto_sync(self) -> None:
         """Let a majority of the voters commit, wherever they are."""
         await self._ask("POST", "/config/replication-mode", {"replication-mode": "majority"})

@@ -12,7 +12,9 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.drill.entries import DRILL, Ended, Started
 from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.series import SERIES, Sample, Server
 from quorumquake.harness.records.traces import trace_id
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers.node_logs import NodeLogs
@@ -336,3 +338,22 @@ def test_a_link_unfolds_its_part_and_short_columns_keep_their_width(browser, tmp
         page.wait_for_selector("details[open] #release-bugs", state="attached")
         lines = "cell => { const all = new Range(); all.selectNodeContents(cell); return all.getClientRects().length }"
         assert [page.locator(f"td[data-label={name}]").evaluate(lines) for name in ("step", "who")] == [1, 1]
+
+
+def test_a_drills_row_leads_to_the_series_and_a_gap_stays_empty(browser, tmp_path):
+    folder = RunFolder(tmp_path)
+    levels = {0: 4, 1: 0, 3: 4}  # by the quarter of the time; the third one is a gap
+    quarter = 2500 * MS
+    SERIES.append(
+        folder, [Sample(at * quarter, (at + 1) * quarter, {NODE: Server(lag=lag)}) for at, lag in levels.items()]
+    )
+    DRILL.append(folder, [Started(SECOND, "a row", [1]), Ended(9 * SECOND, "a row")])
+    folder.report.write_text(render_report(made.results(True), forty_operations(), folder=folder), "utf-8")
+    with visit(browser, f"{folder.report.as_uri()}#row=a%20row") as page:
+        settle(page)
+        assert page.evaluate("document.activeElement.id") == "x-chart"
+        tips = []
+        for share in (0.1, 0.4, 0.6):
+            page.mouse.move(*spot(page, share, page.locator("#x-chart").bounding_box()["height"] - 30))
+            tips.append(text(page, "tip").removeprefix(f"Lag of {NODE}: "))
+        assert tips == ["4 entries, 0.000 to 2.500 s", "0 entries, 2.500 to 5.000 s", "not measured"]

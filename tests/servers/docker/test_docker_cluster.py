@@ -22,6 +22,7 @@ from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.reports.servers.series import read_series
 from tests.support.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning, wait_until
 
 pytestmark = pytest.mark.long
@@ -47,6 +48,11 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     healing = [op for op in history.nemesis_ops() if op.f == HEAL_ALL][-1]  # repeats removals that were not verified
     assert healing.value["evidence"]["verified"]
     assert "this release is too old for the check for stalls" in results["warnings"]
+    series = read_series(folder)
+    assert series.views.keys() == {"kv1", "kv2", "kv3"}
+    assert series.measures["cpu"].keys() == series.measures["memory"].keys() == {*series.views, "pd1", "pd2", "pd3"}
+    assert series.busy
+    assert series.pd_leaders
     logs = {path.name for path in (folder.path / "logs").glob("*.log")}
     assert logs == {"pd1.log", "pd2.log", "pd3.log", "kv1.log", "kv2.log", "kv3.log"}
     assert all(
