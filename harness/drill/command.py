@@ -85,7 +85,7 @@ def drill(
         show(as_json(last.comparison or last.drill))
         return code
     for name, entry in zip("AB", of_sides, strict=False):
-        if entry.drill and (entry.code != ExitCode.VALID or entry.drill.limits):
+        if entry.drill and (entry.code not in (ExitCode.VALID, ExitCode.INTERRUPTED) or entry.drill.limits):
             show(f"side {name}:\n{drill_screen(entry.drill)}\n")
     if last.comparison:
         show(comparison_text(last.comparison))
@@ -149,7 +149,10 @@ def _run_in_turn(sides: Sequence[PlannedDrill]) -> dict[str, RunOutcome]:
             which = f"{'repeat' if len(specs) == planned.repeats else 'run'} {number} of {len(specs)}"
             which += f" (side {'AB'[sides.index(planned)]})" if sides[1:] else ""
             say(f"{which} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
-            if why_stop := _why_no_further_run(outcome, has_new_servers=spec.cluster_choice.new_servers):
+            why_stop = _why_no_further_run(outcome, has_new_servers=spec.cluster_choice.new_servers)
+            if sides[1:] and number <= len(sides) and outcome.verdict == "failed":
+                why_stop = why_stop or "the first run of a side failed, perhaps because of its settings"
+            if why_stop:
                 say(f"no further run begins, because {why_stop}")
                 break
             has_data = has_data or bool(outcome.folder and RunFolder(Path(outcome.folder)).data.is_dir())

@@ -16,6 +16,7 @@ from quorumquake.harness.drill.versus import plan_sides
 from quorumquake.nemesis.registry import ALL
 
 _KEYS: Final = {name: DRILL[name] for name in ("only", "repeat", "versus", "judge")} | LOAD_OF_DRILL
+_OTHER_KEYS: Final = ("limits", "scenario")
 _UPGRADE: Final = "upgrade"
 
 
@@ -25,7 +26,7 @@ def plan_drills(
     """Return the drills that a table asks for. Each records beside the runs of its version.
 
     Args:
-        table: the content of ``[drill]``.
+        table: the content of ``[drill]``, with paths for its ``scenario``.
         clusters: the options that choose each version of the gate. An upgrade has two, and gets only that failure.
         of_runs: the options that all runs of the gate have. A drill uses those that ``quorumquake drill`` has.
         seed: the seed of the first repeat.
@@ -34,8 +35,9 @@ def plan_drills(
         UsageError: a key or a value is wrong.
     """
     try:
-        require_names("key", (name.replace("_", "-") for name in table), [*_KEYS, "limits"])
-        own = read_options({key: table[key] for key in table if key != "limits"}, _KEYS)
+        require_names("key", (name.replace("_", "-") for name in table), [*_KEYS, *_OTHER_KEYS])
+        own = read_options({key: table[key] for key in table if key not in _OTHER_KEYS}, _KEYS)
+        own["scenario"] = table.get("scenario", ())
         return _drills({**of_runs, **own, "seed": seed}, _read_limits(table.get("limits", [])), clusters)
     except UsageError as error:
         raise UsageError(f"[drill]: {error}") from None
@@ -44,21 +46,22 @@ def plan_drills(
 def _drills(
     options: Mapping[str, Any], limits: Sequence[DrillLimit], clusters: Sequence[Mapping[str, str]]
 ) -> list[PlannedDrill]:
-    failures = options.get("only", (ALL,))
+    failures = options.get("only", () if options["scenario"] else (ALL,))
+    is_empty = not failures and not options["scenario"]  # ``PlannedDrill`` refuses that
     is_wanted = not {ALL, _UPGRADE}.isdisjoint(failures)
     has_own_drill = is_wanted and any(len(cluster) > 1 for cluster in clusters)
     drills: list[PlannedDrill] = []
     for cluster in clusters:
-        only, own_limits = failures, limits
+        only, files, own_limits = failures, options["scenario"], limits
         if len(cluster) > 1:
-            only = (_UPGRADE,) if is_wanted else ()
+            only, files = (_UPGRADE,) if is_wanted else (), ()
             own_limits = [limit for limit in limits if limit.failure in ("", _UPGRADE)]
         elif has_own_drill:
             only = tuple(name for name in failures if name != _UPGRADE)
             own_limits = [limit for limit in limits if limit.failure != _UPGRADE]
-        if only or not failures:  # ``PlannedDrill`` refuses an empty list
+        if only or files or is_empty:
             release = "-to-".join(cluster.values())
-            own = {"only": only, "out": str(Path(options.get("out", RUN["out"].default)) / release)}
+            own = {"only": only, "scenario": files, "out": str(Path(options.get("out", RUN["out"].default)) / release)}
             drills += plan_sides({**options, **read_options(cluster, RUN | SERVERS), **own}, own_limits, release)
     if idle := [limit.text for limit in limits if all(limit not in drill.limits for drill in drills)]:
         raise UsageError(f"the limit {idle[0]!r} is for a failure that `only` leaves out")

@@ -19,6 +19,7 @@ from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.plan import PlannedDrill, as_outcome
 from quorumquake.harness.drill.rank_test import repeats_for_a_shift
+from quorumquake.harness.drill.row_files import read_rows
 from quorumquake.harness.drill.row_pair import most_tests
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import plan_run
@@ -29,6 +30,7 @@ from quorumquake.reports.drill.result import DrillComparison, DrillResult
 
 COMPARISON_PAGE: Final = "comparison.html"  # both are in the folder of side B
 COMPARISON_RESULT: Final = "comparison.json"
+_NO_FAILURE: Final = (ExitCode.VALID, ExitCode.UNKNOWN, ExitCode.INTERRUPTED)
 
 
 def plan_sides(options: Mapping[str, Any], limits: Sequence[DrillLimit], release: str = "") -> list[PlannedDrill]:
@@ -38,6 +40,7 @@ def plan_sides(options: Mapping[str, Any], limits: Sequence[DrillLimit], release
     """
     if "versus" not in options:
         return [PlannedDrill(options, limits, release)]
+    options = read_rows(options.get("scenario", ()), options).options  # a file may name the cluster, or settings
     cluster = cluster_in(options)
     if not cluster.new_servers and not cluster.simulated:
         raise UsageError("--versus starts a new cluster for each run, so it needs --cluster docker")
@@ -53,9 +56,11 @@ def plan_sides(options: Mapping[str, Any], limits: Sequence[DrillLimit], release
     repeats = options.get("repeat") or repeats_for_a_shift(tests)
     common: dict[str, Any] = {"repeat": repeats}
     notes = list(_notes_on_repeats(repeats, tests))
-    if [row.duration for row in rows_a] != [row.duration for row in rows_b]:
-        common["failure-time"] = max(row.duration for row in (*rows_a, *rows_b)) / SECOND
-        notes.append(f"the timers of the sides differ, so each failure lasts {common['failure-time']:g} s on both")
+    if seconds := _common_length_s(rows_a, rows_b):
+        common["failure-time"] = seconds
+        notes.append(
+            f"the timers of the sides would give the faults other lengths, so both get --failure-time {seconds:g}"
+        )
     if options.get("set", ()) == of_b["set"]:
         notes.append("both sides have the same settings, so any difference between them is chance")
 
@@ -75,11 +80,17 @@ def _planned_rows(options: Mapping[str, Any]) -> list[PlannedFailure]:
     return [row for drill in drills if drill for row in drill.rows if not row.why_not]
 
 
+def _common_length_s(a: Sequence[PlannedFailure], b: Sequence[PlannedFailure]) -> float:
+    """Return the longest scaled fault of both sides if their timers give any fault two lengths; otherwise 0."""
+    old, new = ([(row.duration, row.lines) for row in rows if row.scaled] for rows in (a, b))
+    return 0 if old == new else max(duration for duration, _ in (*old, *new)) / SECOND
+
+
 def _notes_on_repeats(repeats: int, tests: int) -> Iterator[str]:
     fewest, safe = repeats_for_a_shift(tests), repeats_for_a_shift(tests, odd=1)
     fewer = ", or fewer figures with --judge" if tests > 1 else ""
     if repeats < fewest:
-        yield (f"warning: the repeats are too few to call any figure better or worse; give --repeat {fewest}{fewer}")
+        yield f"warning: the repeats are too few to call any figure better or worse; give --repeat {fewest}{fewer}"
     elif repeats < safe:
         yield f"one odd run can prevent a judgement; to rule that out, give --repeat {safe}{fewer}"
 
@@ -100,12 +111,12 @@ def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOu
 def _conclude_sides(a: DrillResult, b: DrillResult) -> DrillComparison:
     """Compare the sides, and write the result. Unlike ``compare``, it also fails if a side has failed by itself."""
     comparison = comparison_of(a, b, (a.folder, b.folder))
-    failed = {name: side for name, side in (("A", a), ("B", b)) if side.code not in (ExitCode.VALID, ExitCode.UNKNOWN)}
-    phrases = [f"Side {name}: {side.headline}" for name, side in failed.items()]
+    phrases = [f"Side {name}: {side.headline}" for name, side in (("A", a), ("B", b)) if side.code not in _NO_FAILURE]
+    phrases += ["The drill was interrupted"] if ExitCode.INTERRUPTED in (a.code, b.code) else []
     comparison = replace(
         comparison,
         code=worst_code([comparison.code, a.code, b.code]),
-        headline="; ".join([*phrases, comparison.headline.removeprefix("Unknown: " if failed else "")]),
+        headline="; ".join([*phrases, comparison.headline.removeprefix("Unknown: " if phrases else "")]),
         page=str(Path(b.folder, COMPARISON_PAGE)),
     )
 

@@ -180,7 +180,8 @@ def _announce(
     if of_seeds:
         say(_announcement(path, list(of_seeds[0].values()), len(of_seeds)))
     for drill in drills:
-        say(f"{path} has a drill with {count(drill.repeats, 'repeat')}: {tested_words([drill.first])}")
+        what = "a side B of that drill" if drill.against else "a drill"
+        say(f"{path} has {what} with {count(drill.repeats, 'repeat')}: {tested_words([drill.first])}")
         for note in drill.notes:
             say(note)
     if lockstep:

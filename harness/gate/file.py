@@ -73,7 +73,16 @@ def read_gate(path: Path) -> GateFile:
         raise UsageError(f"{path}: workloads and nemesis need at least one entry")
     if gate.upgrade and len(gate.versions) < 2:
         raise UsageError(f"{path}: an upgrade needs versions with the old release and the new one")
+    if gate.drill and "scenario" in gate.drill:
+        gate.drill["scenario"] = _files_beside(path, gate.drill["scenario"])
     return gate
+
+
+def _files_beside(path: Path, names: Any) -> tuple[Path, ...]:
+    """Return the paths of the scenarios that the gate file at ``path`` lists. They are relative to its folder."""
+    if not isinstance(names, list) or not all(isinstance(name, str) and name.isprintable() for name in names):
+        raise UsageError(f'{path}: [drill]: scenario must be a list of files, such as ["second-kill.toml"]')
+    return tuple(path.parent / name for name in names)
 
 
 def _with_own_keys(content: dict[str, Any], path: Path) -> dict[str, Any]:

@@ -49,7 +49,8 @@ def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
         missed += f"; the budget dropped {dropped:,} more"
     drills = {outcome.verdict for outcome in outcomes.values() if outcome.drill}
     missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
-    missed += "".join(f"; {entry.headline.partition('; ')[0]}" for entry in outcomes.values() if entry.comparison)
+    compared = (entry.headline.removeprefix("Unknown: ") for entry in outcomes.values() if entry.comparison)
+    missed += "".join(f"; {headline.partition('; ')[0]}" for headline in compared)
     losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
     return runs_headline([run.verdict for run in runs], found) + missed + losses_words(losses)
 

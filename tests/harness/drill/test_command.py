@@ -62,6 +62,8 @@ def test_a_dry_run_names_the_failures_and_a_limit_that_will_be_unknown(tmp_path,
         ("[drill]\nlimits = 'down < 3s'", "list"),
         ("[drill]\nlimits = ['p99 < 3s']", "p99"),
         ("[drill]\nonly = []", "only"),
+        ("[drill]\nscenario = 'a.toml'", "list of files"),
+        ("[drill]\nscenario = ['missing.toml']", "missing.toml"),
         ("limits = ['p99 < 3s']\n[drill]", r"below \[drill\]"),
         ("seeds = '1'", "workloads"),
     ],
@@ -89,6 +91,22 @@ def test_a_gate_has_a_drill_for_each_version_and_one_for_the_upgrade(tmp_path):
     ]
     runs = [(spec.seed, spec.deep, spec.docker.tick_ms) for spec in drills[0].specs.values()]
     assert runs == [(4, False, 500), (5, False, 500)]
+
+
+def test_a_gate_finds_the_rows_beside_its_file_and_limits_them_for_each_version(tmp_path):
+    (tmp_path / "brief.toml").write_text('scenario = 1\nfaults = [{ kind = "kill", on = "kv1", for = "5s" }]')
+    (tmp_path / "gate.toml").write_text("""
+        versions = ["v8.5.3", "v8.5.4"]
+        upgrade = true
+        options = { cluster = "docker" }
+        drill = { only = ["upgrade"], scenario = ["brief.toml"], limits = ["brief: down < 9s"] }
+    """)
+    with without_engine(print):
+        drills = _drills(read_gate(tmp_path / "gate.toml"), 4, {})
+    assert [(drill.first.drill, len(drill.first.rows), len(drill.limits)) for drill in drills] == [
+        *[(("brief",), 1, 1)] * 2,
+        (("upgrade",), 0, 0),
+    ]
 
 
 def test_a_repeat_with_a_disaster_is_one_repetition_of_a_gate(tmp_path, capsys):

@@ -70,6 +70,17 @@ def test_the_plan_takes_the_fewest_repeats_for_a_judgement_and_names_them_if_it_
     assert f"too few to call any figure better or worse; give --repeat {fewest}" in said("--repeat", str(fewest - 1))
 
 
+def test_a_file_keeps_its_own_lengths_and_can_bring_no_kept_cluster(tmp_path):
+    file = tmp_path / "long.toml"
+    file.write_text('scenario = 1\nfaults = [{ kind = "kill", on = "kv1", for = "500s" }]')
+    slower = {"scenario": (file,), "versus": (f"{TICKS}=20",), "repeat": 1}
+    assert sides(**slower, only=())[0].first.failure_time_s is None
+    assert 45 < sides(**slower)[0].first.failure_time_s < 500
+    file.write_text(f'cluster = "docker:kept"\n{file.read_text()}')
+    with pytest.raises(UsageError, match=r"--versus|--cluster"):
+        sides(**slower)
+
+
 def test_equal_sides_get_a_note():
     assert any("same settings" in note for note in sides(set=(QUICKER,), repeat=1)[1].notes)
     assert not any("same settings" in note for note in sides(repeat=1)[1].notes)
@@ -114,10 +125,12 @@ def test_the_worst_of_both_sides_and_their_comparison_decides(concluded, case, c
     assert is_worse == ("worse" in words)
 
 
-def test_no_run_follows_a_setting_that_only_a_started_server_refuses(tmp_path, monkeypatch):
+@pytest.mark.long
+@pytest.mark.parametrize("code", [ExitCode.USAGE, ExitCode.ENVIRONMENT])
+def test_no_run_follows_a_setting_that_only_a_started_server_refuses(tmp_path, monkeypatch, code):
     def run_trials(trials, *_):
         begun.extend(trials)
-        return {name: RunOutcome(ExitCode.USAGE if ", B" in name else ExitCode.VALID, "", "", "") for name in trials}
+        return {name: RunOutcome(code if ", B" in name else ExitCode.VALID, "", "", "") for name in trials}
 
     begun = []
     monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
