@@ -297,11 +297,12 @@ def test_a_file_of_settings_must_be_toml(file, option, text, hint):
         ("rocksdb.write-buffer-limit = '2GB'", {"deep": True}, True),
         ("rocksdb.write-buffer-limit = '2GB'", {}, False),
         (
-            "raftstore = { raft-election-timeout-ticks = 10, raft-max-election-timeout-ticks = 11 }",
+            "raftstore = { raft-election-timeout-ticks = 4, raft-max-election-timeout-ticks = 8 }",
             {"tick_ms": 200},
             True,
         ),
         ("raftstore = { raft-election-timeout-ticks = 10, raft-max-election-timeout-ticks = 11 }", {}, False),
+        ("raftstore = { raft-election-timeout-ticks = 9 }", {}, True),
     ],
 )
 def test_settings_that_tikv_refuses_are_refused_before_the_start(file, text, options, is_refused):
