@@ -58,7 +58,7 @@ def new_scenario(name: str, folder: Path) -> str:
     Raises:
         UsageError: there is no such row, or the file exists.
     """
-    from quorumquake.harness.drill.row_files import OWN_ROWS  # noqa: PLC0415 (slow, only needed here)
+    from quorumquake.harness.drill.own_rows import OWN_ROWS  # noqa: PLC0415 (slow, only needed here)
 
     require_names("row", [name], OWN_ROWS)
     path = folder / OWN_ROWS[name].name

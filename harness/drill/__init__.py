@@ -7,5 +7,5 @@ A drill is an ordinary run of the workload ``payments``, with one more check tha
 - Across runs, ``command.py`` repeats a drill, ``limits.py`` applies the limits, and ``compare.py`` compares two drills.
   ``parts.py`` joins the runs of one seed, because each disaster has a run of its own.
 
-A row is a scenario. ``row_files.py`` reads ours from ``own_rows/``, and the user's; ``failures.py`` plans them.
+A row is a scenario. ``own_rows/`` has ours, ``row_files.py`` reads the user's, and ``failures.py`` plans them.
 """

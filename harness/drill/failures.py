@@ -15,7 +15,7 @@ from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.drill.row_files import OWN_ROWS, own_row
+from quorumquake.harness.drill.own_rows import OWN_ROWS, own_row
 from quorumquake.harness.feature import ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import OUTAGE, OUTAGE_KINDS, kind_row, nemesis_row

@@ -1,13 +1,12 @@
-"""Reads the scenarios that are the rows of a drill: our own in ``own_rows/``, and the user's."""
+"""Reads the user's scenarios as rows of a drill, and adds their options to the drill's."""
 
 from __future__ import annotations
 
-import functools
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -19,16 +18,14 @@ from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.drill.own_rows import OWN_ROWS, own_row
 from quorumquake.harness.records.drill.disasters import ALL_DISASTERS
 from quorumquake.harness.records.drill.table import BASELINE, FAILURES, ROW_NAME
 from quorumquake.harness.records.drill.written import WrittenRow
+from quorumquake.harness.run.scenario import Scenario, read_scenario
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.drill.result import WORKLOAD
 
-if TYPE_CHECKING:
-    from quorumquake.harness.run.scenario import Scenario
-
-OWN_ROWS: Final = {path.stem: path for path in sorted(Path(__file__).with_name("own_rows").glob("*.toml"))}
 _RESERVED: Final = (ALL, ALL_DISASTERS, BASELINE, "none", *(name for name in FAILURES if name not in OWN_ROWS))
 _STORES: Final = ("nodes", "kv")  # their number in the simulation, and in Docker
 _OPTIONS: Final = RUN | SERVERS
@@ -42,12 +39,6 @@ class RowFiles(NamedTuple):
     notes: list[str]
 
 
-@functools.cache
-def own_row(name: str) -> WrittenRow:
-    """Return one of ``OWN_ROWS``."""
-    return replace(_row_of(name, _read(OWN_ROWS[name], {})), digest="")
-
-
 def read_rows(paths: Sequence[Path], given: Mapping[str, Any]) -> RowFiles:
     """Read the files of ``--scenario`` for a drill that was ``given`` these options.
 
@@ -57,7 +48,7 @@ def read_rows(paths: Sequence[Path], given: Mapping[str, Any]) -> RowFiles:
     rows: dict[str, WrittenRow] = {}
     scenarios: dict[Path, Scenario] = {}
     for path in paths:
-        scenario = scenarios[path] = _read(path, {name: given[name] for name in ("cluster", "hosts") if name in given})
+        scenario = scenarios[path] = read_scenario(path, _picked(given, ["cluster", "hosts"]))
         _require_row(path, scenario)
         if path.stem in rows:
             raise UsageError(f"{path}: two rows would have the name {path.stem}; rename one of the files")
@@ -73,12 +64,6 @@ def read_rows(paths: Sequence[Path], given: Mapping[str, Any]) -> RowFiles:
         if (ignored := _ignored(scenario.written, used[path]))
     ]
     return RowFiles(tuple(rows.values()), _merged(options, used), notes)
-
-
-def _read(path: Path, typed: Mapping[str, Any]) -> Scenario:
-    from quorumquake.harness.run.scenario import read_scenario  # noqa: PLC0415 (it loads the features, and so this)
-
-    return read_scenario(path, typed)
 
 
 def _require_row(path: Path, scenario: Scenario) -> None:

@@ -32,10 +32,10 @@ from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
-from quorumquake.harness.run.scenario_faults import fault_tables, has_order, read_faults, time_text
 from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import names_of
+from quorumquake.nemesis.scenario_faults import fault_tables, has_order, read_faults, time_text
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.steps import REST_NS, longest_ns
 from quorumquake.workloads.parts.modes import MIXED_COMMITS

@@ -10,7 +10,7 @@ from quorumquake.harness.core.op import NEMESIS, STATE_LOST, WAIT_FOR, WAITED, O
 from quorumquake.harness.core.planned import Order, PlannedFault, Wait
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.run.scenario_faults import read_faults
+from quorumquake.nemesis.scenario_faults import read_faults
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import MAX_REPAIRS, ScheduleGenerator
 

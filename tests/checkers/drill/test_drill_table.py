@@ -8,7 +8,7 @@ from quorumquake.checkers.drill import failure_times
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.harness.core.op import OK
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.drill.row_files import own_row
+from quorumquake.harness.drill.own_rows import own_row
 from quorumquake.harness.history.faults import read_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Event, Regions, Skipped, Started

@@ -10,7 +10,7 @@ from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.failures import default_rows, scaled
-from quorumquake.harness.drill.row_files import OWN_ROWS, own_row
+from quorumquake.harness.drill.own_rows import OWN_ROWS, own_row
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.records.stalls.bound import Timers

@@ -11,7 +11,9 @@ from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.folder import read_drill
+from quorumquake.harness.drill.own_rows import OWN_ROWS, own_row
 from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.drill.row_files import read_rows
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import plan_run
 from tests.harness.drill.cases import drill, repeat, row
@@ -71,6 +73,10 @@ def test_the_options_of_a_file_become_the_drills():
     assert [row.name for row in rows_of(written(a=KILL), only=("pd-dies",))] == ["pd-dies", "a"]
 
 
+def test_our_rows_are_the_same_as_files_of_a_user():
+    assert read_rows(list(OWN_ROWS.values()), {}).rows == tuple(map(own_row, OWN_ROWS))
+
+
 def test_a_row_that_new_writes_is_our_row_until_it_is_edited():
     invoke(["new", "scenario", "store-dies"])
     path = Path("store-dies.toml")
@@ -125,6 +131,7 @@ def test_files_are_rows_that_stay_readable_without_them(tmp_path):
     assert (both.down.state, both.nodes, result.limits[0].verdict) == ("forced", ["kv1", "kv2"], "holds")
     assert (late.state, instant.state) == ("unknown", "measured")
     assert "never began" in late.why
+    assert "2 s" in late.why
     page = Path(result.page).read_text()
     assert "&lt;b&gt;Two" in page
     assert "<b>Two" not in page
