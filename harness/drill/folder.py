@@ -26,6 +26,7 @@ from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
 from quorumquake.reports.drill.page import write_drill_page
 from quorumquake.reports.drill.result import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
+from quorumquake.reports.drill.summary import summarise
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.words.verdicts import first_finding, headline
 
@@ -67,7 +68,7 @@ def read_drill(path: Path) -> DrillResult:
         return _read_one_run(RunFolder(folder))
     stored = _read_stored(folder)
     if stored.has_ended and not (folder / WORKLOAD).is_dir():  # the result was copied without its runs
-        return stored
+        return replace(stored, rows=summarise(stored.repeats, stored.named))  # it may lack a newer column
     runs = list(_runs_of(stored)) or stored.repeats[:1]
     if stored.code == ExitCode.INTERRUPTED:
         runs.append(repeat_of(runs[-1].seed, INTERRUPTED_OUTCOME, folder))

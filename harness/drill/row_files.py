@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.option_table import Group
-from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.config.options import LABELS, RUN, SERVERS
 from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
@@ -100,7 +100,8 @@ def _for_drill(written: Mapping[str, Any], options: Mapping[str, Any]) -> dict[s
     stores = next(iter(_picked(written, _STORES).values()), None)
     wanted = {**(dict.fromkeys(_STORES, stores) if stores else {}), **written}
     cluster = cluster_in(options)
-    return {name: value for name, value in wanted.items() if name in OF_DRILLS_RUNS and _OPTIONS[name].applies(cluster)}
+    shared = OF_DRILLS_RUNS.keys() - LABELS  # the name and the note of one row are not those of the drill
+    return {name: value for name, value in wanted.items() if name in shared and _OPTIONS[name].applies(cluster)}
 
 
 def _ignored(written: Mapping[str, Any], used: Mapping[str, Any]) -> list[str]:

@@ -57,7 +57,7 @@ def drill_screen(result: DrillResult) -> str:
     _add_verdicts(page, result)
     _add_remarks(page, result, lines)
     if label := label_words(result.facts):
-        add_entry(page, "name", label)
+        add_entry(page, "name" if "name" in result.facts else "note", label)
     add_entry(page, "tested", "; ".join(filter(None, (result.tested, load_words(result.repeats).get("load")))))
     for aftermath in (row.aftermath for line in lines for row in line.rows[:1] if row.lost and row.lost.count):
         if aftermath:

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from quorumquake.harness.drill.row_files import read_rows
 from tests.support.forked import quorumquake
 
 SCENARIO = 'scenario = 1\nworkload = "bank"\nseed = 1\ntime-limit = "2s"\nfaults = []\n'
@@ -34,3 +35,10 @@ def test_names_and_notes_tell_runs_apart_and_change_nothing(tmp_path):
     compared = " ".join(quorumquake("compare", "runs/0", "runs/2", cwd=tmp_path).stdout.split())
     assert all(words in compared for words in ("plain.toml", "<b>Monday", "new disks"))
     assert "differ in" not in compared
+
+
+def test_the_rows_of_a_drill_may_have_different_notes(tmp_path):
+    files = [tmp_path / "a.toml", tmp_path / "b.toml"]
+    for file in files:
+        file.write_text(f'scenario = 1\nnote = "{file.stem}"\nfaults = [{{ kind = "kill", on = "kv1", for = "5s" }}]')
+    assert read_rows(files, {"name": "Monday"}).options == {"name": "Monday"}

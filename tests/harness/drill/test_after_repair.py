@@ -1,15 +1,21 @@
 """The column for the time after the repair, and the wait for the leaders."""
 
+import gzip
 from collections import Counter
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.drill import recovery
 from quorumquake.harness.drill.compare import comparison_of
+from quorumquake.harness.drill.folder import read_drill
 from quorumquake.harness.drill.returning_leaders import ReturningLeaders
+from quorumquake.harness.records.drill.entries import Ended
 from quorumquake.reports.drill.summary import figure_of
 from tests.harness.drill.cases import curve, drill, repeat, row
+from tests.harness.drill.test_rows import drilled, plan_of
 
 HALVED = range(55, 65)  # the repair is at 40 s
 
@@ -58,3 +64,17 @@ def test_a_row_goes_on_until_the_leaders_are_back_and_at_rest(moves_at, evicted,
         if leaders.is_over(now * SECOND):
             break
     assert (now, leaders.leaderless()) == (end, leaderless)
+
+
+def test_a_drill_of_an_older_release_has_the_column(tmp_path):
+    stored = Path(__file__).parents[2] / "compat/files/36b23853/drill.json.gz"
+    (tmp_path / "drill.json").write_bytes(gzip.decompress(stored.read_bytes()))
+    assert all("failed-after" in failure.columns for failure in read_drill(tmp_path).rows)
+
+
+def test_a_row_waits_for_leaders_that_do_not_return_and_records_that(monkeypatch):
+    monkeypatch.setattr(recovery, "ReturningLeaders", lambda _, watch: ReturningLeaders(["gone"], watch))
+    run = drilled(plan_of("slow-network"))
+    [ended], [fault] = run.of(Ended), run.faults
+    assert (ended.leaderless, ended.why_unsettled) == (["gone"], "")
+    assert 30 <= (ended.time - fault.end_ns) / SECOND < 33
