@@ -115,7 +115,7 @@ def _fault_steps(times: FailureTimes) -> Iterator[Step]:
     """Yield the start and the repair of each fault, if there are several, and the state for which it has waited."""
     for number, fault in enumerate(times.faults[:_FAULTS] if times.faults[1:] else (), start=1):
         what = printable(f"Step {number} ({' of '.join(filter(None, (fault.kind, listed(fault.targets))))})", 120)
-        waited = f": {printable(fault.plan['waited'], 200)}" if "waited" in fault.plan else ""
+        waited = f"; it waited {printable(fault.plan['waited'], 200)}" if "waited" in fault.plan else ""
         yield Step(f"{what} began{waited}", times.after_fault(fault.start_ns, fault.start_ns))
         if fault.lasting and fault.end_ns < times.repaired:
             yield Step(f"{what} was repaired", times.after_fault(fault.removal_ns or fault.end_ns, fault.end_ns))
