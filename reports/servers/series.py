@@ -116,7 +116,7 @@ def series_notes(series: Series) -> list[tuple[str, str]]:
     if evicted:
         named = [f"{store} ({_period(spans)})" for store, spans in islice(evicted.items(), _NAMED_EVICTIONS)]
         more = [f"{len(evicted) - len(named)} more"] if len(evicted) > len(named) else []
-        notes.append(("Eviction.", f"PD took {listed(named + more)} for slow, and moved the leaders away."))
+        notes.append(("Eviction.", f"PD kept leaders away from {listed(named + more)}, which it took for slow."))
     overloads = series.overloads()
     longest = max(overloads, key=lambda span: span.end - span.begin, default=None)
     if longest and longest.end - longest.begin >= _LONG_OVERLOAD_NS:

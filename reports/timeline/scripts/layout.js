@@ -222,7 +222,7 @@ function addViews(layout, data, view) {
   if (!views.length) return;
   const own = views.filter(([, terms]) => view.node || terms.some((term) => term[2] !== "Up"));
   const usual = views.find((store) => !own.includes(store));
-  const colourOf = (/** @type {string} */ word) => (word === "Up" ? "line" : word.includes("evicted") ? "bad" : "fail");
+  const colourOf = (/** @type {string} */ word) => (word === "Up" ? "good" : word.includes("evicted") ? "bad" : "fail");
   addHeading(layout, "PD's view of the stores");
   for (const [store, terms] of own.sort(([a], [b]) => byName(a, b)))
     addRow(layout, rowName(store), bandsOf(data, terms, store, colourOf));
