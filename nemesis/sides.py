@@ -102,7 +102,7 @@ def inject_between(plan: FaultParams, situation: Situation, how: Degradation | N
     """
     first = find_targets(plan, situation)
     second = _find_other_side(plan, situation, first) if "to" in plan else None
-    if second == first and role_of(plan["on"]):
+    if second and second == first and role_of(plan["on"]):
         first = find_targets(plan, situation, second)
     links = _links(first, second, plan["direction"], situation.topology.servers).links
     if not links:

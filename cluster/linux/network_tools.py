@@ -41,7 +41,7 @@ def try_capabilities(nodes: Callable[[], Sequence[Machine]], try_commands: TryCo
         tried = try_commands(commands) if try_commands else [CommandResult(0, "", "")] * len(commands)
     except EnvironmentFailure as failure:
         return dict.fromkeys(("degrade", *_NEEDED), Capability(False, str(failure)))
-    results = dict(zip(commands, tried, strict=True))
+    results: dict[Sequence[str], CommandResult] = dict(zip(commands, tried, strict=True))
     reasons = {name: _why_unavailable(needed, feature, results) for name, (needed, feature) in _NEEDED.items()}
     if not share_sockets(nodes()):
         reasons |= dict.fromkeys((*ASPECTS, QUEUED_DELAY, LINK_RATE), "the harness cannot measure it on these nodes")

@@ -232,10 +232,10 @@ class SimFaults(SimLeaders):
 
     def _apply_degradation(self, machines: Sequence[str], others: Sequence[str]) -> None:
         """Set the loss and the delay of the links between ``machines`` and ``others``, in both directions."""
-        for pair in product(machines, others):
-            if pair[0] != pair[1]:
-                for link in (pair, pair[::-1]):
-                    self._set_degradation(link)
+        for one, other in product(machines, others):
+            if one != other:
+                self._set_degradation((one, other))
+                self._set_degradation((other, one))
 
     def _set_degradation(self, link: Link) -> None:
         """Give a link the worst loss of its ends and its own faults. Its own delay adds to that of its ends."""

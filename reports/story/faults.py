@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from itertools import chain
 from typing import Final
 
 from quorumquake.checkers.incidents.coincidences import fault_sentence
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.links import links_in
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.story.clues import Record
@@ -42,7 +44,7 @@ def split_faults(
         if own := [region for region in aimed_at if region in regions]:
             where = "" if f" of region {own[0]} " in described.sentence else f" (region {own[0]})"
             of_regions.append(StoryFault(fault.kind, f"{described.sentence.removesuffix('.')}{where}."))
-        elif hits_stores and any(target in stores for target in fault.targets):
+        elif hits_stores and any(node in stores for node in chain(fault.targets, *links_in(fault.measured))):
             of_stores.append(described)
         else:
             others.append(described)

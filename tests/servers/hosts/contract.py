@@ -12,6 +12,7 @@ import pytest
 from quorumquake.cluster.api import Cut, Degradation
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
+from quorumquake.cluster.linux.links import probe_links
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 
@@ -63,6 +64,13 @@ async def each_fault_is_verified_and_undone(path, crash):
         assert shown(await networks.degrade(["db3"], Degradation(loss_ppm=500_000)))["lost"]
         traffic.cancel()
         shown(await networks.degrade(["db3"], Degradation()))
+        link = (Cut.one_way(["db1"], ["db3"]), Degradation(loss_ppm=1_000_000))
+        losing = asyncio.create_task(networks.degrade_links(*link, on=True))
+        while not losing.done():
+            await probe_links(nodes.hosts, link[0].links, link[0].links)
+        assert shown(await losing)["lost"]
+        assert (await probe_links(nodes.hosts, [("db2", "db3")], ()))["db2", "db3"].answered
+        shown(await networks.degrade_links(*link, on=False))
 
         shown(await servers.own_fault("flag", on=True))
         assert (await nodes.hosts["db3"].run_own("cat /run/flag")).out.strip().endswith("100% it's")

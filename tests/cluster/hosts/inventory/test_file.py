@@ -1,6 +1,8 @@
 """What a hosts file allows, and where it may come from. Nothing is connected."""
 
 import asyncio
+import contextlib
+import dataclasses
 import itertools
 import json
 from pathlib import Path
@@ -17,6 +19,7 @@ from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -218,3 +221,20 @@ def test_yaml_gets_a_pointer_to_the_command_that_drafts_a_file(tmp_path, name, t
     (tmp_path / name).write_bytes(text.encode())
     with pytest.raises(UsageError, match=r"looks like YAML.*`quorumquake hosts "):
         read_hosts(tmp_path / name)
+
+
+@pytest.mark.parametrize(
+    ("sides", "words"),
+    [
+        ({"on": "kv1", "to": "pd1"}, "kv1 and pd1 share an address"),
+        ({"on": "kv1", "to": "kv2"}, "it would also hit kv1 -> pd2"),
+        ({"on": ["kv1", "pd1"], "to": ["kv2", "pd2"]}, None),
+        ({"on": ["kv1", "pd1", "kv3", "pd3"], "to": ["kv2", "pd2"]}, "majority"),
+        ({"on": "kv1", "to": "clients"}, "links of the clients .* --cluster docker"),
+    ],
+)
+def test_a_fault_with_two_sides_may_hit_no_other_link(tmp_path, sides, words):
+    spec = planned(tmp_path, tiup(), nemesis="partition").spec
+    written = dataclasses.replace(spec, faults=(PlannedFault(1, "partition", 10**9, 10**9, sides),))
+    with pytest.raises((UsageError, EnvironmentFailure), match=words) if words else contextlib.nullcontext():
+        plan_run(written)
