@@ -117,6 +117,7 @@ SHORT_HELP: Final = {
         {
             "--cluster": "Simulated, in Docker, or running at a URL.",
             "--only": "Failures to measure, such as store-dies.",
+            "--repeat": "Number of runs.",
             "--payments": "Payments a second.",
             "--limit": "Bound for a column, such as 'pd-dies: down < 15s'.",
         },

@@ -101,11 +101,17 @@ def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOu
     entries = {name: as_outcome(result) for name, result in results.items()}
     for drill in drills:
         if drill.against:
-            comparison = _conclude_sides(results[drill.against.name], results[drill.name])
-            entries[f"{drill.name} against A"] = RunOutcome(
-                comparison.code, "", comparison.headline, comparison.headline, comparison=comparison
-            )
+            entries[f"{drill.name} against A"] = _compared_entry(results[drill.against.name], results[drill.name])
     return entries
+
+
+def _compared_entry(a: DrillResult, b: DrillResult) -> RunOutcome:
+    """Return the comparison as an entry beside the outcomes of runs. A worse B is a broken limit, not an anomaly."""
+    comparison = _conclude_sides(a, b)
+    has_anomaly = any(repeat.code == ExitCode.ANOMALY for repeat in (*a.repeats, *b.repeats))
+    words = comparison.headline
+    broken = [words] if comparison.code == ExitCode.ANOMALY and not has_anomaly else []
+    return RunOutcome(comparison.code, "", words, words, broken_limits=broken, comparison=comparison)
 
 
 def _conclude_sides(a: DrillResult, b: DrillResult) -> DrillComparison:

@@ -120,6 +120,7 @@ def test_the_worst_of_both_sides_and_their_comparison_decides(concluded, case, c
     entries = concluded(*case)
     entry = entries["drill, B against A"]
     assert (entry.code, words in entry.headline) == (code, True)
+    assert entry.verdict != "anomaly"
     assert outcomes_headline(entries).startswith("0 runs")
     is_worse = ET.fromstring(junit(entries)).find("testcase[@classname='quorumquake.versus']/failure") is not None
     assert is_worse == ("worse" in words)
