@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -17,7 +17,7 @@ from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.steps import in_order
 
-_ORDER_KEYS: Final = ("name", "after", "with", "repeat", "every", "wait_for")
+_ORDER_KEYS: Final = {"name", "after", "with", "repeat", "every", "wait_for"}
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,39}")
 _ROUNDS: Final = whole_number(1, 1000)
 _MOST_REPETITIONS: Final = 10_000  # in a file
@@ -60,11 +60,6 @@ def _wait_table(wait: Wait) -> dict[str, Any]:
     return {"state": wait.state, **({"on": wait.on} if wait.on else {}), "limit": time_text(wait.limit)}
 
 
-def has_order(tables: Iterable[Mapping[str, Any]]) -> bool:
-    """Return whether any of these faults says more of its moment than ``at``."""
-    return any(key in table for table in tables for key in _ORDER_KEYS)
-
-
 def read_faults(
     tables: Sequence[Mapping[str, Any]], places: Sequence[str], limit_ns: int | None
 ) -> tuple[PlannedFault, ...]:
@@ -104,7 +99,7 @@ def _read_step(number: int, plan: WrittenPlan, *, has_end: bool) -> list[Planned
     if not isinstance(kind, str) or kind not in FAULTS:
         raise unknown_name("kind", str(kind), FAULTS)
     start = MOMENT.read(plan.pop("at", 0), "at")
-    order = _read_order(number, start, plan) if has_order([plan]) else None
+    order = _read_order(number, start, plan) if plan.keys() & _ORDER_KEYS else None
     rounds = _ROUNDS.read(plan.pop("repeat", 1), "repeat")
     is_endless = "for" not in plan and isinstance(FAULTS[kind], LastingFault)
     duration = _ENDLESS if is_endless else MOMENT.read(plan.pop("for", 0), "for")

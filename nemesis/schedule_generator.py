@@ -127,7 +127,8 @@ class ScheduleGenerator:
         """Keep the followers of a fault from starting. In a row of a drill, end all faults."""
         self._failed.add(fault.id)
         if self._measured:
-            self.failure = self.failure or f"{f'the step {fault.name}' if fault.name else fault.kind} {why}"
+            step = f"step {fault.name or fault.order.step} ({fault.kind})" if fault.order else fault.kind
+            self.failure = self.failure or f"{step} {why}"
             self._steps.drop()
             self._agenda.drop_starts()
             self.end_all()

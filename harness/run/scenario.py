@@ -35,7 +35,7 @@ from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import names_of
-from quorumquake.nemesis.scenario_faults import fault_tables, has_order, read_faults, time_text
+from quorumquake.nemesis.scenario_faults import fault_tables, read_faults, time_text
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.steps import REST_NS, longest_ns
 from quorumquake.workloads.parts.modes import MIXED_COMMITS
@@ -204,12 +204,13 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
         options.setdefault("probes", False)  # its run had none, although a planted stall turns them on
     workload = _text(content, "workload", where) or _USUAL_WORKLOAD
     spec = spec_of(workload, typed, options)
-    has_limit = "time-limit" in {**typed, **options}
-    is_open = not has_limit and bool(tables) and (has_order(tables) or "workload" not in content)
-    faults = read_faults(tables, places or [str(path)] * len(tables), None if is_open else spec.time_limit_ns)
-    if is_open or (not has_limit and any(fault.stop > spec.time_limit_ns for fault in faults)):
+    places = places or [str(path)] * len(tables)
+    faults = read_faults(tables, places, spec.time_limit_ns)
+    outlasts = any(max(fault.start, fault.stop) > spec.time_limit_ns for fault in faults)
+    is_row = bool(faults) and ("workload" not in content or any(fault.order for fault in faults))
+    if is_open := (outlasts or is_row) and "time-limit" not in {**typed, **options}:
+        faults = read_faults(tables, places, None)
         spec = spec_of(workload, typed, {**options, "time-limit": _needed_s(faults, spec)})
-        is_open = True
     keeps_times = _keeps_times(content, path, faults, spec.time_limit_ns)
     operations = _tables(content, "operations", where) if "operations" in content else None
     spec = dataclasses.replace(

@@ -54,6 +54,13 @@ def test_a_file_without_an_order_keeps_its_length_and_its_stored_faults(read):
     ]
 
 
+def test_a_run_without_a_time_limit_outlasts_its_faults(read):
+    late = 'at = "5m", kind = "kill", on = "kv1"'
+    assert plan_run(read(f'{late}, for = "1m"').spec).spec.time_limit_s > 360
+    with pytest.raises(UsageError, match="line 5: fault 1: for is missing"):
+        read(late)
+
+
 def test_the_plan_says_the_order_and_survives_saving(read, tmp_path):
     rounds = f'with = "first", at = "2s", {PAUSE}, repeat = 2, every = "3s"'
     plan = plan_run(read(SECOND_KILL, rounds, FIRST).spec)
