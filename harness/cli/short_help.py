@@ -116,7 +116,7 @@ SHORT_HELP: Final = {
         ("--cluster", "--version", "--topology", "--only", "--repeat", "--payments", "--limit"),
         {
             "--cluster": "Simulated, in Docker, or running at a URL.",
-            "--only": "Failures to measure, such as store-dies.",
+            "--only": "Failures to measure.",
             "--repeat": "Number of runs.",
             "--payments": "Payments a second.",
             "--limit": "Bound for a column, such as 'pd-dies: down < 15s'.",

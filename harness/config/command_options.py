@@ -121,7 +121,7 @@ class DrillOptions(Output):
     repeat: int = option(
         1,
         whole_number(1, MOST_REPEATS),
-        "Number of runs, each with the next seed. [default: 1; with --versus, the fewest that allow a judgement]",
+        "Number of runs, each with the next seed. [default: 1, or what --versus needs]",
     )
     versus: tuple[str, ...] = option(
         (), SETTINGS, "Compare with a second side that also has this setting, written as for --set; may be repeated."
