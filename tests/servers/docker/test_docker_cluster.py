@@ -13,8 +13,10 @@ import time
 from datetime import datetime
 from pathlib import Path
 
+import httpx
 import pytest
 
+from quorumquake.cluster.linux.sync_delay import SyncDelay
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
@@ -22,6 +24,7 @@ from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.system.aio import until
 from quorumquake.reports.servers.series import read_series
 from tests.support.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning, wait_until
 
@@ -230,6 +233,13 @@ async def tso_off_by_s(addresses: tuple[str, ...], leader: str) -> float:
         await api.close()
 
 
+async def wal_sync_seconds(address: str) -> float:
+    """Return how long a member of PD has waited for the syncs of its log, by etcd's own histogram."""
+    async with httpx.AsyncClient(trust_env=False, timeout=30) as client:
+        page = await client.get(f"http://{address}/metrics")
+    return float(re.findall(r"^etcd_disk_wal_fsync_duration_seconds_sum (.+)", page.text, re.MULTILINE)[0])
+
+
 def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
     up = shell.run("cluster", "up", "--name", "minute", "--kv", "1", *SMALL[:2], *shell.images)
     assert up.returncode == 0, up.stderr
@@ -266,8 +276,17 @@ def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
         refused = shell.run("run", "bank", "--cluster", "docker:minute", "--nemesis", "none")
         assert refused.returncode == ExitCode.ENVIRONMENT
         assert f"the wall clock of {leader} is off by -60000 ms; heal the cluster first" in refused.stderr
+        before_s = await wal_sync_seconds(address)
+        SyncDelay((await cluster.servers[leader].state()).pid).set(300)
+        assert (await cluster.faults.evict_leaders("kv1", on=True)).verified  # PD writes that to its log
+        assert await cluster.leader_moves.residue() == ["PD evicts the leaders of kv1"]
+        assert (
+            await until(lambda: wal_sync_seconds(address), lambda found: found >= before_s + 0.3, 60) >= before_s + 0.3
+        )
+        assert f"each sync of {leader} takes 300 ms longer" in await cluster.residue()
         assert shell.run("cluster", "heal", "minute").returncode == 0  # by another process
         assert await cluster.residue() == []
+        assert await cluster.api.evicted_stores() == []
         await cluster.close()
 
     asyncio.run(main())
