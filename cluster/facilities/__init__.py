@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence, OnStep
+from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.records.stalls.bound import Timers
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
@@ -37,6 +38,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         routes: ``SERVER=PROXY`` for each server that the clients reach through the proxy.
         names: name and address of each server whose name this machine does not know.
         preferred_members: the members of PD with the highest priority; none if all have the same.
+        sites: those of DR Auto-Sync; None unless the harness has set that mode up.
         name_at: returns the name of the node at ``HOST:PORT``.
         recipe: how the clients connect, if they use no client library of TiKV.
         service: the service above the cluster, whose process faults treat as a client.
@@ -68,6 +70,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     routes: Sequence[str] = ()
     names: tuple[tuple[str, str], ...] = ()
     preferred_members: tuple[str, ...] = ()
+    sites: Sites | None = None
     name_at: Callable[[str], str] = str
     recipe: StoreRecipe | None = None
     service: ClientProcesses | None = None

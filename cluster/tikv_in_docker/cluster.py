@@ -153,6 +153,7 @@ class DockerCluster(ClusterWithAbilities):
             super().facilities(),
             upgrades=self.upgrades,
             preferred_members=tuple(preferred_members(self.layout.options)),
+            sites=self.layout.options.sites,
             notes=notes,
             expect_lost_store=lambda: self.set_up_for(self._needs._replace(lost_store=True)),
             timers=Timers if self._origin == "existing" else self.setup.timers,

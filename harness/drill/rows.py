@@ -189,14 +189,13 @@ class Rows:
         """Carry out the steps. Also return when they left the cluster no way to serve."""
         nemesis = self._run.nemesis
         assert nemesis is not None
-        servers = self._run.features.spec.docker
         majorities = Majorities(
             nemesis,
             self._watch,
             self._clock,
             self._topology.pds,
             self._recovery.catch_up_of,
-            sites=servers.sites if servers else None,
+            sites=facilities_of(self._run.cluster).sites,
         )
         async with asyncio.TaskGroup() as group:
             following = group.create_task(majorities.follow())

@@ -128,6 +128,7 @@ class Stalls(RecordedCheck):
                 return False
         self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
         self._faults = FaultWatch()
+        self._has_sites = bool(facilities_of(self.run.cluster).sites)
         self._keys = KeyWatch(self.run.workload)
         self._prober: Prober | None = None
         self._watching = asyncio.Lock()
@@ -198,9 +199,7 @@ class Stalls(RecordedCheck):
         nemesis = self.run.nemesis
         if nemesis is None:
             return Conditions()
-        has_sites = bool(
-            (self.spec.docker and self.spec.docker.sites) or (self.run.watch and self.run.watch.sync_state)
-        )
+        has_sites = self._has_sites or bool(self.run.watch and self.run.watch.sync_state)
         return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force(), has_sites=has_sites)
 
     def limit_safe_point(self, ts: int) -> int:

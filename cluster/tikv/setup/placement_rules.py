@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from quorumquake.cluster.tikv.pd.locations import domain_of, location_of
 from quorumquake.cluster.tikv.pd.two_sites import members_among, rules_of
+from quorumquake.cluster.tikv.settings.values import value_at
+from quorumquake.cluster.tikv.setup.layout import plain_settings
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.placement import Rule
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, escaped, listed, printable
 
 Store = TypeVar("Store", bound=Hashable)
+
+_USES_RULES: Final = "replication.enable-placement-rules"
 
 
 def rules_in_force(options: DockerOptions) -> list[Rule]:
@@ -69,6 +73,8 @@ def require_satisfiable(rules: Sequence[Rule], stores: Sequence[Mapping[str, str
 
 def require_fitting(options: DockerOptions) -> None:
     """Raise a UsageError if the user's rules or priorities do not fit the servers."""
+    if options.has_rules and value_at(plain_settings(options, "pd"), _USES_RULES) is False:
+        raise UsageError(f"sites and placement rules need PD's {_USES_RULES}: add --set pd.{_USES_RULES}=true")
     if rules := options.placement_rules:
         try:
             require_satisfiable(rules.rules, list(labels_of_stores(options).values()))

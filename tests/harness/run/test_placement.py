@@ -80,6 +80,7 @@ SITES = {"topology": FILES / "sites.yaml"}
         ([rule("a", "voter", 3, label_constraint=[])], {}, "label_constraint"),
         ([rule("a", "voter", 3)], {"replicas": 2}, "3 voters"),
         ([rule("a", "voter", 3)], {"two_sites": True}, "primary-replicas"),
+        ([rule("a", "voter", 3)], {"set": ["pd.replication.enable-placement-rules=false"]}, "rules=true"),
         ("text", {}, "pd-ctl config placement-rules show"),
     ],
 )
