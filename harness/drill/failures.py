@@ -151,8 +151,9 @@ def _planned(scenario: WrittenRow, at: int, cluster: Cluster, topology: Topology
     lacks = (why_no_fault(fault.kind, capabilities) for fault in faults)
     why_not = _why_ruled_out(scenario, cluster, topology) or next(filter(None, lacks), "")
     schedule = Schedule(()) if why_not else complete_schedule(faults, topology)
-    if hosts := facilities_of(cluster).hosts:
-        require_allowed(schedule, hosts.hosts_file)
+    if hosts := facilities_of(cluster).hosts:  # the node that has a role is checked when the row begins
+        named = tuple(fault for fault in schedule.faults if not _role_hit(fault))
+        require_allowed(Schedule(named), hosts.hosts_file)
     kind = faults[0].kind if faults else DISASTER if scenario.name in DISASTERS else UPGRADE
     return PlannedFailure(
         scenario.name, kind, at, 0, why_not, scenario.title, schedule.faults, scenario.scaled, scenario.digest

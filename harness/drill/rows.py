@@ -23,7 +23,7 @@ from quorumquake.harness.drill.recovery import Recovery
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
-from quorumquake.nemesis.blast_radius import forbidden_nodes
+from quorumquake.nemesis.blast_radius import forbidden_nodes, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import NotApplicable, Topology
@@ -150,7 +150,7 @@ class Rows:
         deadline = self._clock.now() + _TARGET_NS
         slowing = [step for step in steps if plain_kind(step.kind) in _RAISE_SCORE]
         while True:
-            refusal = await self._why_refused(self._likely_targets(steps[0])) if steps else ""
+            refusal = await self._why_refused(steps[0]) if steps else ""
             score = max(
                 (self._watch.slow_score(node) for step in slowing for node in self._likely_targets(step)), default=0
             )
@@ -174,11 +174,18 @@ class Rows:
             case _:
                 return [node for node in step.plan.get("nodes", ()) if node in self._topology.servers]
 
-    async def _why_refused(self, nodes: Sequence[str]) -> str:
-        """Return why the user's cluster can bear no fault of these nodes now. The nemesis checks that again."""
+    async def _why_refused(self, step: PlannedFault) -> str:
+        """Return why the user's cluster cannot bear a step now. The nemesis checks that again.
+
+        Raise NotApplicable if the hosts file forbids its target, because no wait changes that.
+        """
+        if (hosts := self._hosts) is None:
+            return ""
+        nodes = self._likely_targets(step)
+        if forbidden := [node for node in forbidden_nodes(step.kind, hosts) if node in nodes]:
+            raise NotApplicable(why_not_on(step.kind, forbidden[0], hosts.hosts_file))
         try:
-            if self._hosts is not None:
-                await self._hosts.require_calm(nodes)
+            await hosts.require_calm(nodes)
         except EnvironmentFailure as failure:
             return str(failure)
         return ""
