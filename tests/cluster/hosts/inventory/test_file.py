@@ -227,7 +227,7 @@ def test_yaml_gets_a_pointer_to_the_command_that_drafts_a_file(tmp_path, name, t
     ("sides", "words"),
     [
         ({"on": "kv1", "to": "pd1"}, "kv1 and pd1 share an address"),
-        ({"on": "kv1", "to": "kv2"}, "it would also hit kv1 -> pd2"),
+        ({"on": "kv1", "to": "kv2"}, "it would also hit kv1, pd1 -> pd2"),
         ({"on": ["kv1", "pd1"], "to": ["kv2", "pd2"]}, None),
         ({"on": ["kv1", "pd1", "kv3", "pd3"], "to": ["kv2", "pd2"]}, "majority"),
         ({"on": "kv1", "to": "clients"}, "links of the clients .* --cluster docker"),
