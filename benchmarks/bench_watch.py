@@ -30,11 +30,11 @@ from quorumquake.harness.watch.watch import ClusterWatch
 from quorumquake.reports.servers.series import read_series
 
 
-def cores_of_run(cluster: str, seconds: float, folder: Path) -> float:
+def cores_of_run(cluster: str, seconds: float, rate: str, folder: Path) -> float:
     """Return the cores that the servers and all processes of the harness use in a run."""
-    options = ["--cluster", cluster, "--nemesis", "none", "--time-limit", str(seconds)]
+    options = ["--cluster", cluster, "--nemesis", "none", "--time-limit", str(seconds), "--payments", rate]
     began = time.monotonic()
-    subprocess.run([sys.executable, "-m", "quorumquake", "run", "payments", *options], cwd=folder, check=False)
+    subprocess.run([sys.executable, "-m", "quorumquake", "run", "payments", *options], cwd=folder, check=True)
     harness = (os.times().children_user + os.times().children_system) / (time.monotonic() - began)
     servers = read_series(RunFolder.open(folder / "runs" / "latest")).measures["cpu"].values()
     return harness + sum(
@@ -81,11 +81,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("cluster", help="a kept cluster, as docker:NAME")
     parser.add_argument("--seconds", type=float, default=30, help="of each of the four measurements")
+    parser.add_argument("--payments", default="20", help="each second, in the run; it must be valid")
     given = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         plan = plan_run(make_spec("payments", cluster=given.cluster, nemesis="none"))
         unwatched, *watched = plan.cluster.run(cores_of_watching(plan, given.seconds, RunFolder(Path(folder))))
-        run = cores_of_run(given.cluster, given.seconds, Path(folder))
+        run = cores_of_run(given.cluster, given.seconds, given.payments, Path(folder))
     print(f"a run: {run:.3f} cores; the idle cluster: {unwatched:.3f}")
     for name, cores in zip(("every run", "a drill or a wait"), watched, strict=True):
         print(f"the watcher in {name}: {cores - unwatched:.3f} cores, {(cores - unwatched) / run:.1%} of a run")

@@ -13,7 +13,7 @@ from urllib.parse import quote, urlsplit
 
 import httpx
 
-from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SeenProcess, SeenRegion, SeenStores
+from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SLOW_SCORE, SeenProcess, SeenRegion, SeenStores
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.tikv.access import Access
@@ -29,6 +29,7 @@ from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.records.stalls.probes import ReplicaState
 
 _CALL_S: Final = 1.0
+_QUIET_S: Final = 10.0
 _PAGE_S: Final = 5.0
 _OF_PROCESS: Final = ("process_start_time_seconds", "process_cpu_seconds_total", "process_resident_memory_bytes")
 _MOST_REGIONS: Final = 10_000
@@ -85,6 +86,8 @@ class TikvLookout:
         self._encoded: list[bytes] = []
         self._names: dict[int, str] = {}  # the names of the stores by id
         self._status_urls: dict[str, str] = {}
+        self._leading = ""  # the member that named itself as the leader, and had a majority
+        self._quiet_until = 0.0  # until then, only a sign of slowness leads to a question about evictions
         self._evictor: dict[str, Any] = {}  # the configuration of PD's scheduler for slow stores
 
     async def close(self) -> None:
@@ -118,8 +121,16 @@ class TikvLookout:
         return None
 
     async def pd_leader(self) -> str | None:
-        """Ask each member for its own view, so that none waits for a dead leader."""
+        """Ask each member for its own view, so that none waits for a dead leader.
+
+        While the last leader names itself, its word is enough: it resigns before another member can be elected.
+        """
+        if self._leading and await self._leader_known_to(self._members[self._leading]) == self._leading:
+            return self._leading
         views = await asyncio.gather(*map(self._leader_known_to, self._members.values()))
+        is_agreed = {name: 2 * views.count(name) > len(views) for name in self._members}
+        own_views = zip(self._members, views, strict=True)
+        self._leading = next((name for name, view in own_views if view == name and is_agreed[name]), "")
         votes = Counter(view for view in views if view is not None)
         if 2 * votes.total() <= len(views):
             return None
@@ -134,12 +145,13 @@ class TikvLookout:
         return None
 
     async def stores(self) -> SeenStores | None:
-        """Ask PD for the stores, and its scheduler for the evicted ones."""
+        """Ask PD for the stores, and its scheduler for the evicted ones, but rarely while all are well."""
         with contextlib.suppress(*_QUERY_ERRORS):
             states: dict[str, str] = {}
             scores: dict[str, int] = {}
             leaders: dict[str, int] = {}
             busy: list[str] = []
+            of_networks: list[int] = []  # slow scores
             for entry in (await self._api.get("/stores"))["stores"]:
                 store = entry["store"]
                 name = self._names[store["id"]] = self._name_at(store["address"])
@@ -148,11 +160,17 @@ class TikvLookout:
                     scores[name] = int(score)
                 if (led := entry.get("status", {}).get("leader_count")) is not None:
                     leaders[name] = int(led)
+                of_networks += (entry.get("status", {}).get("network_slow_score") or {}).values()
                 if entry.get("status", {}).get("is_busy"):
                     busy.append(name)
                 if status := store.get("status_address"):
                     self._status_urls[name] = self._access.url(reachable_status_address(store["address"], status))
-            return SeenStores(states, scores, await self._evicted(scores), tuple(busy), leaders)
+            now = asyncio.get_running_loop().time()
+            evicted = ()
+            if now >= self._quiet_until or max([0, *scores.values(), *of_networks]) >= SLOW_SCORE:
+                evicted = await self._evicted(scores)
+                self._quiet_until = now + _QUIET_S if evicted == () else 0
+            return SeenStores(states, scores, evicted, tuple(busy), leaders)
         return None
 
     async def _evicted(self, scores: Mapping[str, int]) -> tuple[str, ...] | None:

@@ -22,7 +22,7 @@ class Server(msgspec.Struct, frozen=True, omit_defaults=True):
         state: PD's view, such as ``Up``, ``Disconnected`` or ``Down``; of a member of PD, only ``PD_LEADER``.
         evicted: PD keeps leaders away from it, because it was slow.
         leaders: the regions that it leads, according to PD.
-        lag: the committed entries that it has not applied, in a sample of its Raft groups.
+        lag: the committed entries that it has not applied, in a sample of its regions.
         slow: its slow score.
         cpu: the cores that it used, on average.
         memory: its resident bytes.

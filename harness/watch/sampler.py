@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.drill import PD_GROUP, Lookout, SeenProcess, SeenRegion
+from quorumquake.cluster.api.drill import Lookout, SeenProcess, SeenRegion
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.series import PD_LEADER, UP, Sample, Server
@@ -18,7 +18,7 @@ from quorumquake.harness.watch.watch import ClusterWatch
 
 _SAMPLE_NS: Final = 2 * SECOND
 _SAMPLES: Final = 1000  # the pause grows to this share of the run so far, so a week has fewer than 7,000 samples
-_ALL_PAGES_NS: Final = 30 * SECOND  # between two pages of metrics of one server; Prometheus usually asks more often
+_ALL_PAGES_NS: Final = 30 * SECOND  # between two pages of metrics of one server, except at the start of a run
 _LAG_REGIONS: Final = 12  # the most regions whose replicas one sample compares
 
 
@@ -70,7 +70,7 @@ class Sampler:
                 since = self._readings[node][0] if node in self._readings else 0
                 if (used := self._used(node, await lookout.process(node))) != Server():
                     self._add(Sample(since, self._clock.now(), {node: used}))
-                pause = self._pause(max(_ALL_PAGES_NS // len(nodes), _SAMPLE_NS))
+                pause = self._pause(max(min(self._clock.now(), _ALL_PAGES_NS) // len(nodes), _SAMPLE_NS))
                 await self._clock.sleep_until(self._clock.now() + pause)
 
     def _pause(self, least_ns: int) -> int:
@@ -94,8 +94,7 @@ class Sampler:
                 servers[store] = server
         if watch.pd_leader:
             servers[watch.pd_leader] = replace(servers.get(watch.pd_leader, Server()), state=PD_LEADER)
-        groups = {PD_GROUP: watch.lookout.members, **_covering(watch.regions)}
-        for node, lag in (await _measure_lags(watch.lookout, groups)).items():
+        for node, lag in (await _measure_lags(watch.lookout, _covering(watch.regions))).items():
             servers[node] = replace(servers.get(node, Server()), lag=lag)
         return {node: server for node, server in servers.items() if server != Server()}
 
@@ -121,7 +120,7 @@ def _covering(regions: Sequence[SeenRegion]) -> dict[int, Sequence[str]]:
 
 
 async def _measure_lags(lookout: Lookout, groups: Mapping[int, Sequence[str]]) -> dict[str, int]:
-    """Return how far each node is behind its leaders in these Raft groups. The questions wake no region."""
+    """Return how far each store is behind its leaders in these regions. The questions wake no region."""
 
     async def compare(group: int) -> list[tuple[int, str]]:
         answers = await asyncio.gather(*(lookout.replica(group, node) for node in groups[group]))

@@ -120,3 +120,33 @@ def test_an_eviction_is_seen_although_the_page_of_the_scheduler_omits_it(monkeyp
         return pages.get(request.url.path)
 
     assert asked(monkeypatch, answer, lambda lookout: lookout.stores()).evicted == ("kv2",)
+
+
+def test_a_healthy_cluster_gets_few_questions_and_a_change_is_seen_at_once(monkeypatch):
+    asked_for, leader, status = [], ["pd2"], {"slow_score": 1}
+
+    def answer(request):
+        asked_for.append(request.url.path)
+        if request.url.path.endswith("/leader"):
+            return {"client_urls": [f"http://{leader[0]}:1"]}
+        if request.url.path.endswith("/stores"):
+            return {"stores": [{**STORES["stores"][0], "status": status}]}
+        return {"evict-stores": [1] if status["slow_score"] == 100 else []}
+
+    async def poll(lookout):
+        asked_for.clear()
+        return await lookout.pd_leader(), (await lookout.stores()).evicted, len(asked_for)
+
+    async def story(lookout):
+        found = [await poll(lookout), await poll(lookout)]
+        leader[0], status["slow_score"] = "pd3", 100
+        return [*found, await poll(lookout)]
+
+    assert asked(monkeypatch, answer, story) == [("pd2", (), 5), ("pd2", (), 2), ("pd3", ("kv1",), 6)]
+
+
+def test_the_metrics_of_a_server_show_its_process(monkeypatch):
+    page = "process_cpu_seconds_total 1.5\nprocess_resident_memory_bytes 2e+06\nprocess_start_time_seconds 17\n"
+    monkeypatch.setattr(drill, "fetch_page", lambda *_, **__: asyncio.sleep(0, page.encode()))
+    assert asked(monkeypatch, dict, lambda lookout: lookout.process("pd1")) == (17, 1.5, 2_000_000)
+    assert asked(monkeypatch, dict, lambda lookout: lookout.process("unknown")) is None

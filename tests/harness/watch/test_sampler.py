@@ -87,13 +87,15 @@ def test_the_cpu_of_a_remote_server_spans_no_restart(monkeypatch):
 
     async def story(_, watch):
         await watch.refresh()
-        await asyncio.sleep(6)
+        await asyncio.sleep(1)
 
     monkeypatch.setattr(sampler, "_SAMPLE_NS", SECOND // 100)
-    monkeypatch.setattr(sampler, "_ALL_PAGES_NS", SECOND)
+    monkeypatch.setattr(sampler, "_ALL_PAGES_NS", SECOND // 100)
     [sample] = watched(monkeypatch, Remote, story, "follow_remote_servers")
     assert next(readings, "none left") == "none left"
-    assert sample.servers == {"kv1": Server(cpu=pytest.approx(15, rel=0.02), memory=1000)}
+    assert sample.servers == {
+        "kv1": Server(cpu=pytest.approx(15 * SECOND / (sample.time - sample.since), abs=0.001), memory=1000)
+    }
 
 
 def test_only_a_wait_makes_the_watch_poll_quickly(monkeypatch):
