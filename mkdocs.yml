@@ -129,6 +129,7 @@ nav:
       - reference/server-settings.md
       - reference/limits.md
       - reference/report.md
+      - reference/summary.md
       - reference/series.md
       - reference/run-folder.md
       - reference/searches.md
