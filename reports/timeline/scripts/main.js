@@ -223,7 +223,7 @@ async function start() {
   addEventListener("hashchange", () => timeline.followAddress());
   document.addEventListener("click", (event) => {
     // A link to the present address changes nothing, so the browser does not report it.
-    const link = event.target instanceof Element ? event.target.closest("a[href^='#op=']") : null;
+    const link = event.target instanceof Element ? event.target.closest("a[href^='#op='], a[href^='#row=']") : null;
     if (!event.defaultPrevented && link?.getAttribute("href") === location.hash) timeline.reveal();
   });
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => timeline.render());

@@ -36,3 +36,10 @@ def test_a_record_arrives_whole(tmp_path, record):
 def test_a_record_loses_its_secrets(tmp_path):
     (line,) = copied(tmp_path, "backups.jsonl", [b'["failed",1,"cannot reach https://me:hunter2@store/"]\n'])
     assert b"hunter2" not in line
+
+
+def test_the_series_arrive_without_secrets(tmp_path):
+    sample = b'{"since":0,"time":1,"servers":{"kv1":{"state":"https://me:hunter2@store/"}}}\n'
+    (line,) = copied(tmp_path, "series.jsonl", [sample])
+    assert "kv1" in str(line)
+    assert "hunter2" not in str(line)
