@@ -324,7 +324,7 @@ def drill(
     broken limit, and 3 if a row or a limit is unknown, or a named row did not run. With --versus, it is also 1 if
     side B is worse, and 3 if a figure needs more repeats.
     """
-    options = with_images(typed, dry_run=given["dry_run"]) | {"scenario": scenario}
+    options = with_images(typed, dry_run=given["dry_run"]) | ({"scenario": scenario} if scenario else {})
     return load("drill.command").drill(options, limit, junit, **given)
 
 
