@@ -121,6 +121,7 @@ nav:
       - reference/hosts-file.md
       - reference/scenarios.md
       - reference/targets.md
+      - reference/incidents.md
       - reference/order.md
       - reference/docker.md
       - reference/jobs.md

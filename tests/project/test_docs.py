@@ -31,7 +31,7 @@ from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.nemesis.registry import FAULTS, NEMESES, NemesisOption, expand
-from quorumquake.nemesis.targets import Aim
+from quorumquake.nemesis.targets import CHOSEN, Aim
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, workload_class
 from tests.project import reference_tables
 
@@ -258,8 +258,8 @@ def test_every_parameter_of_a_fault_is_documented():
     for fault in FAULTS.values():
         for parameter in fault.parameters:
             assert f"`{parameter.name}`" in next(row[1] for row in rows(page) if f"`{fault.kind}`" in row[0])
-    for role in get_args(Aim)[2:]:
-        assert any(f'`"{role}"`' in row[0] for row in rows(page))
+    for role in (*get_args(Aim)[2:], *CHOSEN):
+        assert any(f'`"{role}"`' in row[0] for row in rows((DOCS / "reference/targets.md").read_text()))
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
