@@ -166,7 +166,7 @@ def _require_leader(rules: list[Rule]) -> None:
 
 def _priorities_in(file: str, content: Any) -> Priorities:
     def with_numbers(member: _Member) -> str:
-        return re.sub(r"\d+", lambda digits: digits[0].zfill(20), member.name)
+        return re.sub(r"\d+", lambda digits: digits[0].zfill(20), member.name.strip())
 
     members = sorted(msgspec.convert(content, _Members).members, key=with_numbers)  # PD lists them by their random ids
     if len({member.leader_priority for member in members}) < 2:
@@ -185,7 +185,7 @@ def _read(kind: type[T], parse: Callable[[str, Any], T], command: str, value: An
     try:
         return msgspec.convert(value, kind) if isinstance(value, Mapping) else parse(file, msgspec.json.decode(text))
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise UsageError(f"{file} is not what `{command}` prints: {printable(error)}") from None
+        raise UsageError(f"{file} is not what `{command}` prints: {printable(str(error))}") from None
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
 

@@ -152,7 +152,7 @@ def _with_replicas(deployment: Deployment, asked: Any, voters: int, asked_stores
         return replace(deployment, **fields)
     why = "an option wins" if asked else "each replica needs a store"
     if replicas == voters:
-        why = f"the placement rules have {voters} voters"
+        why = f"the placement rules have {count(voters, 'voter')}"
     return _changed(deployment, why, f"max-replicas = {replicas} instead of {own or USUAL_REPLICAS}", **fields)
 
 
