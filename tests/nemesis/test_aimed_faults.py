@@ -36,7 +36,7 @@ class Stage:
 
     @contextlib.asynccontextmanager
     async def under(self, effects):
-        self.late = [(each.sources, each.node) for each in effects]
+        self.late = [(tuple(source for source, _ in late.cut.links), late.cut.links[0][1]) for late in effects]
         yield Evidence(verified=True)
         self.late = []
 
