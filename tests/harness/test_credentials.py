@@ -85,7 +85,7 @@ grafana_servers: [{{host: 127.0.0.1, password: {MARK}}}]
 MARKED = {"cluster", "reader", "target", "mapping", "trace-url", "driver", "workload-opt", "hosts", "key", "topology"}
 MARKED |= {"kv-config", "pd-config"}
 NAMING = {"bug", "client-zone", "client-source", "cacert", "cert", "keyspace", "context", "image", "known", "out"}
-NAMING |= {"name", "note"}
+NAMING |= {"name", "note", "placement-rules", "pd-priorities"}
 
 
 class BankWithLogin(Bank):
