@@ -11,8 +11,9 @@ from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Parameter
+from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, complete_key
+from quorumquake.nemesis.targets import FaultParams
 
 ATTEMPTS: Final = 3
 ATTEMPT_S: Final = 1.0

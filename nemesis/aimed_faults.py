@@ -21,8 +21,9 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.churn import attempt
 from quorumquake.nemesis.effects.links import Impaired, late_links
 from quorumquake.nemesis.fault import InstantFault, Parameter
+from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, complete_key
+from quorumquake.nemesis.targets import FaultParams
 
 CHANGES: Final = ("transfer", "snapshot", "split", "merge")  # snapshot: a new replica leads as soon as it has the data
 EVERY_NS: Final = 15 * SECOND  # for each kind

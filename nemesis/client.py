@@ -35,13 +35,13 @@ from quorumquake.nemesis.blast_radius import admit, forbidden_nodes
 from quorumquake.nemesis.effects import Dead, Effect
 from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
+from quorumquake.nemesis.found_targets import find_side
 from quorumquake.nemesis.outage_turn import OutageTurn
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.replica_steps import perform_replica_step
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import find_side
 from quorumquake.nemesis.waits import Waits
 
 HEAL_ATTEMPTS: Final = 3

@@ -13,8 +13,9 @@ from quorumquake.cluster.connections.proxy import Direction, Proxy
 from quorumquake.harness.core.op import COMMIT_DEADLINE_US, Op, transactions_in
 from quorumquake.nemesis.effects.links import lost_by_clients
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
+from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.situation import NotApplicable, Situation
-from quorumquake.nemesis.targets import FaultParams, find_available_targets
+from quorumquake.nemesis.targets import FaultParams
 
 # Of the usual duration. The request that decides is the last one, so most deadlines are late; the first ones still end
 # commits that have become faster.

@@ -16,8 +16,9 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.effects import Drifting, Severed, Skewed, Stepped
 from quorumquake.nemesis.fault import LONG_MS, Injection, LastingFault, Parameter
+from quorumquake.nemesis.found_targets import find_clock_targets, find_targets
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, find_clock_targets, find_targets
+from quorumquake.nemesis.targets import FaultParams
 
 OFFSETS_MS = (100, 250, 500, 1_000, 2_000, 5_000, 10_000, 15_000, 20_000, 30_000, 60_000, 120_000, 300_000)
 # The TSO follows the clock of PD's leader ahead, but never falls back (pd/pkg/tso/tso.go: UpdateTimestamp): it stands

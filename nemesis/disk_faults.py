@@ -9,9 +9,10 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Dead, Filled, Slowed, Stalled
 from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
+from quorumquake.nemesis.found_targets import find_available_targets, find_targets
 from quorumquake.nemesis.process_faults import Kill, Pause
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams, find_available_targets, find_targets
+from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams
 
 AFTER_START_MS: Final = (500, 2_000, 4_000, 8_000)  # while a server recovers, and before the kernel writes back
 RESERVE_MS: Final = (3_000, 6_000, 12_000)  # TiKV looks at its disk every second, and tells PD every 10 s

@@ -19,15 +19,9 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.nemesis.effects import Effect
+from quorumquake.nemesis.given_targets import complete_targets
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import (
-    FaultParams,
-    WeightedAims,
-    complete_targets,
-    draw_targets,
-    why_no_role,
-    why_no_target,
-)
+from quorumquake.nemesis.targets import FaultParams, WeightedAims, draw_targets, why_no_role, why_no_target
 
 # Two limits of TiKV decide what a fault can cause: a lock lives for 3 s, and an election takes 10 to 20 s.
 SHORT_MS = (1_000, 1_500, 2_000, 3_000)

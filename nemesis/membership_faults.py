@@ -14,8 +14,9 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import NodeEffect, Stage
 from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault, Parameter
+from quorumquake.nemesis.given_targets import complete_targets
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, complete_targets
+from quorumquake.nemesis.targets import FaultParams
 
 NODE_MS: Final = 8_000  # the usual time for the restart of one node
 NODE_S: Final = 13.0  # the longest time, including the wait for stable leaders; TiKV may take 40 s of 65 s to stop

@@ -19,6 +19,8 @@ from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.effects import Dead, Degraded, Severed
 from quorumquake.nemesis.fault import MIDDLE_MS, Injection, LastingFault, Parameter
+from quorumquake.nemesis.found_targets import find_targets, regions_led
+from quorumquake.nemesis.given_targets import complete_targets, existing_nodes
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.shapes import cut_of, cuts_a_link, draw_side
 from quorumquake.nemesis.sides import (
@@ -31,17 +33,7 @@ from quorumquake.nemesis.sides import (
     prepare_links,
 )
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import (
-    FaultParams,
-    WeightedAims,
-    complete_targets,
-    draw_targets,
-    draw_weighted,
-    existing_nodes,
-    find_targets,
-    regions_led,
-    why_no_target,
-)
+from quorumquake.nemesis.targets import FaultParams, WeightedAims, draw_targets, draw_weighted, why_no_target
 
 SHAPES = (
     ("alone", 9),  # one node is cut off from all servers

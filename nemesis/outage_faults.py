@@ -18,9 +18,10 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.disk_faults import IOPS, RESERVE_MS, DiskFull, DiskSlow
 from quorumquake.nemesis.effects import Dead, Effect, Filled, Paused, Severed, Slowed, Stalled
 from quorumquake.nemesis.fault import Change, Injection, LastingFault, Parameter
+from quorumquake.nemesis.found_targets import find_targets
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, draw_targets, draw_weighted, find_targets
+from quorumquake.nemesis.targets import FaultParams, draw_targets, draw_weighted
 
 _SMALLEST_GROUP: Final = 3  # in which one server is a minority
 _WEIGHTS: Final = {TIKV: 2, PD: 1}

@@ -8,8 +8,9 @@ from typing import ClassVar
 from quorumquake.cluster.api import KILL_CLIENT, Evidence
 from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
+from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.situation import NotApplicable, Situation
-from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams, find_available_targets
+from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams
 
 
 class _ProcessFault(LastingFault):

@@ -18,8 +18,9 @@ from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.raft_tally import ANY_STORE
 from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Parameter
+from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, complete_key
+from quorumquake.nemesis.targets import FaultParams
 
 ROLES: Final = ("leader", "follower", "second-follower")  # in the region of the fault's key
 EVERY_NS: Final = 5 * SECOND

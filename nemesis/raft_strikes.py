@@ -16,10 +16,11 @@ from quorumquake.harness.history.raft_tally import ANY_STORE, RaftSighting
 from quorumquake.nemesis.churn import attempt, spare_border
 from quorumquake.nemesis.effects import Dead, Effect, Paused, Severed, Slowed, Stalled
 from quorumquake.nemesis.fault import Parameter
+from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.raft_faults import LONGEST_MS, members_at, members_of
 from quorumquake.nemesis.raft_triggers import OF_BORDERS, SIDE_RULES, Strike, Triggered, ruling, sleep_ms
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, complete_key
+from quorumquake.nemesis.targets import FaultParams
 
 _LEASE_MS: Final = 10 * QUICK_TICK_MS  # a little longer than a lease with the tick of --deep
 _RESTART_MS: Final = 5_000  # from the kill of a store until it has voted, and a client has found the new leader

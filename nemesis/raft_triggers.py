@@ -26,9 +26,10 @@ from quorumquake.harness.system.aio import until
 from quorumquake.nemesis.churn import attempt, has_border, spare_border
 from quorumquake.nemesis.effects import Effect
 from quorumquake.nemesis.fault import InstantFault, Parameter
+from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.raft_faults import LONGEST_MS, RaftFault, ends_of, members_at
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, complete_key
+from quorumquake.nemesis.targets import FaultParams
 
 ENDS: Final = ("sender", "receiver")  # of the triggering message
 POLL_S: Final = 0.01

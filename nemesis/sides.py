@@ -28,19 +28,10 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.effects import Effect, Impaired, Severed
 from quorumquake.nemesis.fault import Injection
+from quorumquake.nemesis.found_targets import find_side, find_targets
+from quorumquake.nemesis.given_targets import complete_key, complete_side, complete_targets
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import (
-    AT_REGION,
-    FaultParams,
-    complete_key,
-    complete_side,
-    complete_targets,
-    describe_side,
-    entries_of,
-    find_side,
-    find_targets,
-    role_of,
-)
+from quorumquake.nemesis.targets import AT_REGION, FaultParams, describe_side, entries_of, role_of
 
 OTHERS: Final = "all other servers"
 ARROWS: Final = {"both": "<->", "out": "->", "in": "<-"}

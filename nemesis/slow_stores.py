@@ -11,9 +11,11 @@ from quorumquake.harness.config.option_types import whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Harm, NodeEffect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
+from quorumquake.nemesis.found_targets import find_available_targets
+from quorumquake.nemesis.given_targets import complete_targets
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
-from quorumquake.nemesis.targets import FaultParams, complete_targets, find_available_targets
+from quorumquake.nemesis.targets import FaultParams
 
 DELAY_MS: Final = (2, 5, 10, 20, 50)
 PERCENT: Final = (2, 5, 10)  # of one core

@@ -12,8 +12,9 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.planned import STATES, Order, PlannedFault
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
+from quorumquake.nemesis.given_targets import complete_side
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.targets import CHOSEN, Aim, complete_side, describe_side, entries_of
+from quorumquake.nemesis.targets import CHOSEN, Aim, describe_side, entries_of
 
 
 def require_clear_names(fault: PlannedFault, steps: Collection[str], topology: Topology) -> None:

@@ -8,8 +8,9 @@ from typing import Any
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.fault import LastingFault
+from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, find_available_targets
+from quorumquake.nemesis.targets import FaultParams
 
 
 class StoreFault(LastingFault):

@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api import Node
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.nemesis.found_targets import find_targets
+from quorumquake.nemesis.given_targets import complete_side, complete_targets
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import complete_side, complete_targets, find_targets
 
 KEYS = [b"%d" % number for number in range(6)]
 NODES = [
