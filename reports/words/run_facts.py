@@ -175,6 +175,7 @@ def _options_without_effect(spec: Mapping[str, Any]) -> list[str]:
         "readback": has_library and is_drawn,
         "client-anomalies": has_library,
         "trace-url": not has_library,
+        "set": bool(spec.get("set")),
         **{name: spec.get(RUN[name].field) != RUN[name].off for name in _MODES},
     }
     effects["staleness"] |= spec.get("read_from") in ("stale", "mixed")

@@ -156,7 +156,7 @@ def test_only_the_user_names_the_file(tmp_path):
     with pytest.raises(UsageError, match="unknown key 'hosts'"):
         read_scenario(scenario, {})
     scenario.write_text(text.replace("faults = [", 'faults = [{ at = "1s", for = "1s", kind = "kill", on = "all" },'))
-    with pytest.raises(UsageError, match=r"fault 1 \(kill\): it would hit 3 of the 3"):
+    with pytest.raises(UsageError, match=r"line \d+: fault 1 \(kill at 1.000 s\): it would hit 3 of the 3"):
         plan_run(read_scenario(scenario, {"hosts": str(file)}).spec)
 
     (tmp_path / "quorumquake.toml").write_text(f'hosts = "{file}"')
