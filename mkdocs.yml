@@ -121,8 +121,8 @@ nav:
       - reference/hosts-file.md
       - reference/scenarios.md
       - reference/targets.md
-      - reference/incidents.md
       - reference/order.md
+      - reference/incidents.md
       - reference/docker.md
       - reference/jobs.md
       - reference/release-bugs.md
