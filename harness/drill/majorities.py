@@ -75,7 +75,7 @@ class Majorities:
                 effects = [effect for fault in faults for effect in fault.effects]
                 stopped = {node for fault in faults if _stops_writes(fault) for node in fault.targets}
                 of_sites = self._why_no_second_site(effects, stopped, now)
-                why = self._why_no_majority(effects, stopped) or self._why_unreachable(effects) or of_sites
+                why = self._why_no_majority(effects, stopped) or self._why_unreachable(effects, stopped) or of_sites
                 if why:
                     since, _, why = self.forced.pop() if was_forced else (now, now, why)
                     self.forced.append(Forced(since, now + _POLL_NS, why))
@@ -116,11 +116,17 @@ class Majorities:
     def _lags(self, group: int, node: str) -> bool:
         return node in self._returned and not self._returned[node].has_caught_up(group, node)
 
-    def _why_unreachable(self, effects: Sequence[Effect]) -> str:
-        """No election helps clients that are cut off from a leader, because the other servers still hear it."""
-        leaders = {*self._watch.regions_led(), self._watch.last_pd_leader}
+    def _why_unreachable(self, effects: Sequence[Effect], stopped: set[str]) -> str:
+        """No election helps clients that are cut off from a leader, as long as a majority still hears it."""
         nodes = {node for effect in effects for node in _cut_from_clients(effect)}
-        return f"cut the clients off from {listed(sorted(nodes & leaders))}" if nodes & leaders else ""
+        groups = [(region.leader, region.voters) for region in self._watch.regions]
+        leaders = {
+            leader
+            for leader, voters in [*groups, (self._watch.last_pd_leader, self._members)]
+            if leader in nodes
+            and 2 * sum(has_majority((leader, voter), effects, stopped) for voter in voters) > len(voters)
+        }
+        return f"cut the clients off from {listed(sorted(leaders))}" if leaders else ""
 
 
 def _stops_writes(fault: ActiveFault) -> bool:

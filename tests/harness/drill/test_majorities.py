@@ -1,7 +1,6 @@
 """When the faults of a row count as having forced an outage. Times are in seconds."""
 
 import asyncio
-from collections import Counter
 from types import SimpleNamespace
 
 import pytest
@@ -49,7 +48,6 @@ def forced(faults, whole_at=0, sites=None):
 
     watch = SimpleNamespace(
         regions=[SeenRegion(7, range(1), "kv1", STORES)],
-        regions_led=lambda: Counter(["kv1"]),
         last_pd_leader="pd1",
         sync_state="sync",
     )
@@ -73,6 +71,8 @@ def forced(faults, whole_at=0, sites=None):
         ([(cut("kv1", *MEMBERS), 1, 9)], {}, []),
         ([(ActiveFault(1, "outage-disk-stall", ["kv1"]), 1, 9), (dead("kv3"), 4, 6)], {}, [(4, 6)]),
         ([(unreachable("kv1"), 1, 3), (unreachable("pd2"), 5, 7)], {}, [(1, 3)]),
+        ([(unreachable("kv1"), 1, 9), (cut("kv1", "kv2"), 1, 9), (cut("kv1", "kv3"), 4, 9)], {}, [(1, 4)]),
+        ([(unreachable("pd1"), 1, 9), (dead("pd1"), 3, 9)], {}, [(1, 3)]),
         ([(dead("kv3"), 1, 40)], {"sites": Sites({"wait-store-timeout": "10s"}, STORES[:2], STORES[2:])}, [(1, 30.9)]),
         ([(dead("kv2"), 1, 40)], {"sites": Sites({}, STORES[:2], STORES[2:])}, []),
     ],
