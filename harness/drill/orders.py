@@ -25,13 +25,11 @@ class Played(NamedTuple):
     """What has become of the faults of a row.
 
     Attributes:
-        ids: those of the faults that began.
         nodes: the nodes that they have hit.
         repair: the start and the end of the last repair. Both are the end of an instant fault, or of a failed wait.
         why_failed: why a wait, a fault or a repair has failed, which ended all others; empty if none has.
     """
 
-    ids: list[int]
     nodes: list[str]
     repair: tuple[int, int]
     why_failed: str
@@ -77,7 +75,6 @@ class Orders:
         last = of_faults[-1]
         stops = [op.time for op in of_faults if op.f.startswith("stop-") and op.value["id"] == last.value["id"]]
         return Played(
-            ids=sorted({op.value["id"] for op in entries if op.f != WAIT_FOR}),
             nodes=list(
                 dict.fromkeys(node for op in entries if op.f != WAIT_FOR for node in op.value.get("targets", ()))
             ),

@@ -166,11 +166,13 @@ class Rows:
         match step.plan.get("on"):
             case "pd-leader":
                 return [self._watch.last_pd_leader]
-            case "most-leaders":
+            case "pd-follower":
+                followers = [node for node in self._topology.pds if node != self._watch.last_pd_leader]
+                return sorted(followers, key=lambda node: node in forbidden)[:1]
+            case "most-leaders":  # a store that leads nothing would show no failover
                 led = self._watch.regions_led()
-                return sorted(
-                    (node for node in self._topology.stores if node not in forbidden), key=lambda node: -led[node]
-                )[:1]
+                leaders = [node for node in self._topology.stores if led[node]]
+                return sorted(leaders, key=lambda node: (node in forbidden, -led[node]))[:1]
             case _:
                 return [node for node in step.plan.get("nodes", ()) if node in self._topology.servers]
 
@@ -229,7 +231,7 @@ class Rows:
             if done is None or not _is_verified(done):
                 break
         now = self._clock.now()
-        return Played(list(ids), [], (now, now), "")
+        return Played([], (now, now), "")
 
     async def _pause(self, ns: int) -> None:
         await self._clock.sleep_until(self._clock.now() + ns)

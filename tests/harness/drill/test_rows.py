@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import signal
 from collections import Counter
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import msgspec
@@ -19,7 +20,7 @@ from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.drill import recovery
+from quorumquake.harness.drill import recovery, rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.run_folder import RunFolder
@@ -138,6 +139,20 @@ def test_the_users_pd_is_not_changed_and_its_eviction_spoils_later_rows(script, 
     assert "kv1 evicted" in run.of(Ended)[0].why_unsettled
     assert [(entry.failure, entry.is_spoilt) for entry in run.of(Skipped)] == [("disk-full", False), ("pd-dies", True)]
     assert len(run.faults) == 1
+
+
+def test_no_idle_store_stands_in_for_a_leader_that_the_hosts_file_protects(script, monkeypatch):
+    class OneLeader(SimLookout):
+        async def regions(self):
+            return [region._replace(leader="kv2") for region in await super().regions()]
+
+    script(OneLeader)
+    hosts = SimpleNamespace(hosts_file=None, require_calm=lambda _: asyncio.sleep(0))
+    monkeypatch.setattr(rows, "facilities_of", lambda _: SimpleNamespace(hosts=hosts, sites=None))
+    monkeypatch.setattr(rows, "forbidden_nodes", lambda *_: ["kv2"])
+    monkeypatch.setattr(rows, "why_not_on", lambda _kind, node, _file: f"{node} is protected")
+    run = drilled(plan_of("store-dies"))
+    assert ([entry.why for entry in run.of(Skipped)], run.faults) == (["kv2 is protected"], [])
 
 
 def test_a_failure_that_pd_detects_by_the_score_waits_for_a_fresh_one(script):
