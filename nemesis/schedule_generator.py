@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -90,10 +90,9 @@ class ScheduleGenerator:
         self._limit = schedule.limit_ns
         self._agenda = Agenda(self._queue_of)
         self._outages: dict[int, int] = {}  # when each is due
-        self._steps = Steps()
-        self._added: list[PlannedFault] = []
+        self._steps = Steps(schedule.faults)
         self._failed: set[int] = set()
-        self._plan(self._steps.add(schedule.faults, 0))
+        self._plan(self._steps.free)
         self._attempts: Counter[tuple[str, object]] = Counter()  # that have failed, by the key of the operation
         self._verified: set[str] = set()  # the kinds of which a fault was verified
         self._origin: int | None = None
@@ -105,10 +104,6 @@ class ScheduleGenerator:
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
         self._patience = min(PATIENCE_NS, min([self._limit, *self._outages.values()]) / 2 / max(len(disruptive), 1))
-
-    def add(self, faults: Sequence[PlannedFault]) -> None:
-        """Add completed faults with new ids and step numbers. Their times count from the next call of ``next``."""
-        self._added += faults
 
     def _plan(self, faults: Iterable[PlannedFault]) -> None:
         """Put the starts of these faults on the agenda, or their waits."""
@@ -149,9 +144,6 @@ class ScheduleGenerator:
             self._origin = ctx.time
             self._clients = ClientRecovery(sum(isinstance(thread, int) for thread in ctx.processes))
         now = ctx.time - self._origin
-        if self._added:
-            self._plan(self._steps.add(self._added, now))
-            self._added = []
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING
         due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
@@ -192,7 +184,7 @@ class ScheduleGenerator:
     @property
     def is_done(self) -> bool:
         """Whether no operation is left."""
-        return not (self._open or self._agenda or self._added)
+        return not (self._open or self._agenda)
 
     def end_all(self) -> None:
         """Let all faults in force end now."""

@@ -158,27 +158,24 @@ def why_unproved(verified: object, error: object, measured: Mapping[str, Any]) -
 
 
 class Steps:
-    """Holds back each fault until the moments that it follows have come. Those of a failed fault never come."""
+    """Holds back each fault until the moments that it follows have come. Those of a failed fault never come.
 
-    def __init__(self) -> None:
-        self._known: list[PlannedFault] = []
+    The start of a fault that it releases is the beginning of its wait, if it has one.
+
+    Attributes:
+        free: the faults that follow no other.
+    """
+
+    def __init__(self, faults: Sequence[PlannedFault]) -> None:
         self._held: dict[int, list[tuple[PlannedFault, list[Link]]]] = {}  # by the id of the fault that they follow
         self._moments: dict[tuple[int, Moment], int] = {}
-
-    def add(self, faults: Sequence[PlannedFault], now: int) -> list[PlannedFault]:
-        """Take further faults, whose times count from ``now``; they may follow earlier ones. Return those now known.
-
-        A fault is known once its start is. That is then the beginning of its wait, if it has one.
-        """
-        self._known += [fault for fault in faults if fault.order]
-        links = links_of(self._known)
-        free = []
+        self.free: list[PlannedFault] = []
+        links = links_of(faults)
         for fault in faults:
-            if found := links.get(fault.id):
+            if found := links[fault.id]:
                 self._held.setdefault(found[0].earlier.id, []).append((fault, [_early(fault, link) for link in found]))
             else:
-                free.append(replace(fault, start=now + fault.start))
-        return free + [fault for earlier in list(self._held) for fault in self._release(earlier, now)]
+                self.free.append(fault)
 
     def reach(self, fault: PlannedFault, moment: Moment, now: int) -> list[PlannedFault]:
         """Record a moment of a fault, and return the faults whose start it decides."""

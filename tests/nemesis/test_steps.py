@@ -7,7 +7,6 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import NEMESIS, STATE_LOST, WAIT_FOR, WAITED, Op
-from quorumquake.harness.core.planned import Order, PlannedFault, Wait
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.scenario_faults import read_faults
@@ -18,9 +17,9 @@ PROVED = {"evidence": {"verified": True, "measured": {WAITED: "a while"}}}
 UNPROVED = {"evidence": {"verified": False}}
 
 
-def play(generator, answer=lambda _: (SECOND, PROVED, None), now=0):
+def play(generator, answer=lambda _: (SECOND, PROVED, None)):
     """Return by name and id when each operation began and ended. ``answer`` gives its length, result and error."""
-    times, under_way = {}, []
+    times, under_way, now = {}, [], 0
     while (op := generator.next(Context(now, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))) is not None:
         if isinstance(op, Op) and op.time <= now:
             length, result, error = answer(op)
@@ -116,12 +115,3 @@ def test_a_row_gives_up_a_repair_that_keeps_failing():
     play(row, answer)
     assert attempts == ["start-kill", *["stop-kill"] * MAX_REPAIRS]
     assert row.failure == "step a (kill) has a repair that was not verified"
-
-
-def test_added_steps_count_from_now_and_may_follow_earlier_ones():
-    row = row_of({"name": "a"})
-    play(row)
-    follower = PlannedFault(2, "pause", 0, SECOND, {}, Order(2, after="a", wait=Wait("sync", SECOND)))
-    row.add([follower, PlannedFault(3, "kill", 5 * SECOND, SECOND, {})])
-    times = play(row, now=100 * SECOND)
-    assert (times[WAIT_FOR, 2][0], times["start-kill", 3][0]) == (100 * SECOND, 105 * SECOND)
