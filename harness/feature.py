@@ -87,7 +87,7 @@ class ServerNeeds(NamedTuple):
     Attributes:
         settings: by the reason, a function from the chosen settings of a store to those that replace them.
         setups: the parts that the cluster gets besides its servers.
-        nemeses: the feature injects their faults itself. Any cluster is made as for a run that has them.
+        nemeses: those whose faults the feature injects itself. The cluster is set up as for a run that has them.
     """
 
     settings: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {}

@@ -30,7 +30,7 @@ class ActiveFault(msgspec.Struct):
 
 
 def has_majority(nodes: Sequence[str], effects: Sequence[Effect], absent: Collection[str] = ()) -> bool:
-    """Whether, under these effects, a node can exchange messages with more than half of them. None is ``absent``."""
+    """Whether some node can reach a majority of ``nodes`` under these effects. The ``absent`` ones count as down."""
     down = {*absent, *(node for effect in effects for node in effect.holds_down)}
     cut = {link for effect in effects if effect.harm for link in effect.harm.cuts}
     running = [node for node in nodes if node not in down]

@@ -19,7 +19,7 @@ from quorumquake.nemesis.targets import (
 
 
 def find_targets(plan: FaultParams, situation: Situation, taken: Collection[str] = ()) -> list[str]:
-    """Resolve the targets of a plan to nodes, at least one. ``taken`` is that of ``find_side``.
+    """Resolve the targets of a plan to nodes, at least one. See ``find_side`` for ``taken``.
 
     Raises:
         NotApplicable: no node is in the state that the plan names, and the plan has no substitute.
@@ -63,7 +63,7 @@ def _leader(entry: str, situation: Situation, key: int) -> str | None:
 
 
 def _choose(entry: str, situation: Situation, others: Collection[str]) -> str | None:
-    """Choose among the running nodes that the fault may hit. Without a known leader, no choice is right."""
+    """Choose among the running nodes that the fault may hit. Return None if no leader is known."""
     faults, topology = situation.faults, situation.topology
     unfit = {*others, *situation.down, *situation.forbidden}
     free = [node for node in topology.roles[ROLE_OF[entry]] if node not in unfit]

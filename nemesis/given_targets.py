@@ -29,8 +29,8 @@ from quorumquake.nemesis.targets import (
 def complete_targets(given: Mapping[str, Any], topology: Topology, *, clients: bool = False) -> FaultParams:
     """Make the targets of a plan from what a scenario says. ``clients`` allows the clients among them.
 
-    Beside a single role, ``nodes`` are the targets if no node has it. They may be missing, or belong to a larger
-    cluster.
+    If ``on`` is a single role, ``nodes`` is the fallback for when no node has that role. It may be missing, or name
+    the nodes of a larger cluster.
 
     Raises:
         UsageError: there is no such target or key.

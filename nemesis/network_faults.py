@@ -159,7 +159,7 @@ class _Degrading(LastingFault):
         if plan.get("duplicate_ppm") or plan.get("reorder_ppm"):
             raise UsageError("duplicate_ppm and reorder_ppm act on whole nodes: omit them, or to and direction")
         if _degradation(plan) == Degradation():
-            raise UsageError("it changes no link without one of loss_ppm, delay_ms and kbit")
+            raise UsageError("it changes no link: give one of loss_ppm, delay_ms and kbit")
         whole_number(0, LONGEST_DELAY_MS).read(plan["delay_ms"], "delay_ms of single links")
         return plan
 

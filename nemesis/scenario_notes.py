@@ -77,7 +77,7 @@ def has_drawn_time(fault: PlannedFault, topology: Topology, limit_ns: float) -> 
 def _on_waits(fault: PlannedFault, schedule: Schedule) -> Iterator[str]:
     is_first = fault.wait and fault is next(other for other in schedule.faults if other.wait)
     if is_first and (longest := longest_ns(schedule.faults, real=False)) > schedule.limit_ns:
-        yield f"if the waits take their limits, the steps need {longest / SECOND:g} s, more than the time limit"
+        yield f"if the waits reach their limits, the steps need {longest / SECOND:g} s, more than the time limit"
 
 
 def _on_earlier_faults(fault: PlannedFault, schedule: Schedule, *, in_turn: bool) -> Iterator[str]:

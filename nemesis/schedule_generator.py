@@ -57,8 +57,8 @@ class ScheduleGenerator:
     ``held``, and a lasting one is not tried again after its planned stop.
     They may follow each other; see ``nemesis.steps``.
 
-    With ``measured`` besides, they are a row of a drill. Each has one attempt, and lasts from the moment when it is in
-    force; an outage has no calm. The first failure ends all of them, and becomes ``failure``.
+    If ``measured`` is set too, they are a row of a drill. Each has one attempt, and its length counts from the moment
+    when it is in force; an outage has no calm. The first failure ends all of them, and ``failure`` says why.
 
     Set ``awaits_clients`` to False if the operations of the clients say nothing about the cluster's recovery.
 
@@ -292,7 +292,7 @@ class ScheduleGenerator:
                     self._after_start(fault, current, began, done)
 
     def _after_wait(self, fault: PlannedFault, done: Op) -> None:
-        """Start the fault at once if its state has come about."""
+        """Start the fault at once if its wait has succeeded."""
         if why := why_failed(done):
             self._fail(fault, why)
         elif not self.failure:

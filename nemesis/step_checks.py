@@ -1,4 +1,4 @@
-"""Checks the names and the wait of a step against the cluster, and words its order."""
+"""Checks the names and the wait of a step against the cluster, and describes its order."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def require_clear_names(fault: PlannedFault, steps: Collection[str], topology: T
 
 def _unknown_targets(step: str) -> UsageError:
     return UsageError(
-        f"the targets of the step {step!r} are not known yet: it must have `on`, and this step must follow it with"
-        " `after`, or with `with` if it has `for`"
+        f"the targets of the step {step!r} are not known yet: it needs `on`, and this step must name it in"
+        " `after`; `with` works too if that step has `for`"
     )
 
 
@@ -41,7 +41,7 @@ def complete_order(fault: PlannedFault, topology: Topology) -> Order | None:
     if order is None or wait is None:
         return order
     if fault.kind in OUTAGE_KINDS:
-        raise UsageError("an outage begins with a calm, so it cannot meet the state of wait_for: use another kind")
+        raise UsageError("an outage begins with a calm, so it cannot take wait_for: use another kind")
     if not STATES[wait.state].is_of_stores:
         if wait.on:
             raise UsageError(f"{wait.state} is a state of the whole cluster: omit on in wait_for")

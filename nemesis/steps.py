@@ -61,7 +61,7 @@ def links_of(faults: Sequence[PlannedFault]) -> dict[int, list[Link]]:
 
 
 def in_order(faults: Iterable[PlannedFault]) -> list[PlannedFault]:
-    """Return each fault behind the one that it follows, with its earliest start. The ids become the positions.
+    """Sort each fault after the one that it follows, give it its earliest start, and number the faults anew.
 
     Raises:
         UsageError: a name is wrong, or steps form a circle.
@@ -158,7 +158,7 @@ def why_unproved(verified: object, error: object, measured: Mapping[str, Any]) -
 
 
 class Steps:
-    """Holds back each fault until the moments that it follows have come. Those of a failed fault never come.
+    """Holds back each fault until the one that it follows has begun or ended; for ever if that one fails.
 
     The start of a fault that it releases is the beginning of its wait, if it has one.
 

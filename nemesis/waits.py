@@ -45,7 +45,7 @@ def require_visible(faults: Iterable[PlannedFault], cluster: Cluster) -> None:
 
 @dataclass
 class _Sight:
-    """What a wait has last seen: a clause, and for each store that was behind the lag of its regions."""
+    """What a wait has last seen: in words, and as the lag of each region on each store that was behind."""
 
     words: str = "nothing, because PD did not answer"
     lags: dict[str, dict[int, Lag]] = field(default_factory=dict)
@@ -80,7 +80,7 @@ class Waits:
         """Wait until each of the stores has the state, but for ``left_s`` at most. Raises NotApplicable."""
         state = STATES[wait.state]
         if state.is_of_stores and not stores:
-            raise NotApplicable(f"{wait.state} is a state of stores, and {wait.on} has hit none")
+            raise NotApplicable(f"{wait.state} is a state of stores, and the targets of {wait.on} include no store")
         clock, sight, goal = asyncio.get_running_loop().time, _Sight(), state.words.format(listed(stores))
         began = clock()
         limit = asyncio.timeout(min(wait.limit / SECOND, left_s))
@@ -181,7 +181,7 @@ class Waits:
         for store, lags in again.items():
             if len(lags) == len(sight.lags[store]) and not any(lag.entries for lag in lags.values()):
                 proof[STATE_LOST] = (
-                    f"{store} had caught up when the fault was in force, {_since(seen_at)} after its lag"
+                    f"{store} had caught up when the fault was in force, {_since(seen_at)} after the wait"
                 )
             elif store not in targets and not any(lag.entries for lag in lags.values()):
                 proof[STATE_LOST] = f"{store} did not show that it was still behind when the fault was in force"
@@ -209,7 +209,7 @@ def _beyond_usual(lags: dict[int, Lag]) -> dict[int, Lag]:
 
 def _lag_words(store: str, lags: dict[int, Lag]) -> str:
     if not lags:
-        return f"{store} or its leaders revealed no log"
+        return f"{store} or its leaders did not report their logs"
     lacking = [lag.entries for lag in lags.values() if lag.entries]
     if not lacking:
         return f"{store} lacked no entry"

@@ -36,7 +36,7 @@ from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Entry
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Row, Table
 
 _MOST_DUE: Final = 1_000_000  # the most payments that were due but never began; each takes memory
-_INSTANT_NS: Final = 5 * SECOND  # the shortest period of a row with steps, because an instant one has no payments
+_INSTANT_NS: Final = 5 * SECOND  # the shortest period of a row with steps: no payment is due in an instant
 _CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was
 
 
@@ -234,7 +234,7 @@ def _remarks_on_state(started: Started, ended: Ended) -> list[str]:
         found.append(f"The drill ended the eviction of {stores}; PD would have kept it up for its recovery-duration.")
     if ended.leaderless:
         stores = printable(listed(ended.leaderless), 100)
-        found.append(f"No leader had returned to {stores} when the row ended, so failed after may be too low.")
+        found.append(f"No leader had returned to {stores} when the row ended, so 'failed after' may be too low.")
     if ended.whole is None and ended.why_not_whole:
         found.append(f"Whole again is unknown: {printable(ended.why_not_whole, 300)}.")
     if ended.why_unsettled and ended.why_unsettled != ended.why_not_whole:

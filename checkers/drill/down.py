@@ -71,7 +71,7 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
 
 
 def _state_of(of_regions: Sequence[Outage], times: FailureTimes) -> Literal["failover", "until-repair", "forced"]:
-    """Say how the outages ended. A failover has failed if an outage outlasts faults that left time and a majority."""
+    """Say how the outages ended. A failover has failed if a majority had time for it, yet service did not return."""
     for start, repair in times.periods():
         since = start - SHORTEST if times.has_steps else -NEVER  # a witness may have begun just before the fault
         has_outlasted = any(
@@ -87,7 +87,7 @@ def _state_of(of_regions: Sequence[Outage], times: FailureTimes) -> Literal["fai
 
 
 def _forcing(outages: Sequence[Outage], times: FailureTimes) -> list[Forced]:
-    """Return the times without a way to serve that fell into an outage."""
+    """Return the forced periods that overlap an outage."""
     return [
         span
         for span in times.forced
@@ -96,7 +96,7 @@ def _forcing(outages: Sequence[Outage], times: FailureTimes) -> list[Forced]:
 
 
 def _border(start: int, repair: int) -> int:
-    """Return the time from which an outage may be the effect of a repair: a payment meets it soon after its start."""
+    """Return the time from which a repair may cause an outage: a payment that began just before can meet it."""
     return repair - min(SHORTEST, (repair - start) // 2)
 
 

@@ -113,12 +113,12 @@ OpenLookout = Callable[[Sequence[bytes]], Lookout]  # takes the sorted keys
 
 
 class Watch(Protocol):
-    """What PD has last said, as ``Run.watch``. It works from time 0 of the history on.
+    """The latest state of the cluster according to PD. ``Run.watch`` has it from time 0 of the history on.
 
     The attributes are fresh only within ``closely``, or after ``refresh``.
 
     Attributes:
-        lookout: for further questions. It watches a drill's accounts, or else the keys at which faults can aim.
+        lookout: for further queries. It watches a drill's accounts, or else the keys at which faults can aim.
         regions: the last list that covered all these keys. A region without a known leader keeps its previous leader.
         pd_leader: empty while PD has none, or does not answer.
         last_pd_leader: the last known leader of PD.
@@ -142,11 +142,11 @@ class Watch(Protocol):
     on_sync: Callable[[State], None] | None
 
     def closely(self) -> AbstractAsyncContextManager[None]:
-        """Return a context that begins with fresh attributes, and polls several times a second. Uses may overlap."""
+        """Return a context that refreshes the attributes at once, and then several times a second. Uses may overlap."""
         ...
 
     async def refresh(self) -> None:
-        """Make the attributes fresh."""
+        """Refresh the attributes once."""
         ...
 
     async def poll_sync(self, *, is_last: bool = False) -> None:

@@ -82,7 +82,7 @@ class Links(Protocol):
     async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:
         """Add loss, delay or a limited rate to these links between servers, or take it away. Other faults stay.
 
-        Unless it ``measures``, it only reads its rules back, which is quicker.
+        Without ``measures``, it verifies the fault only by reading its rules back, which is quicker.
         """
         ...
 

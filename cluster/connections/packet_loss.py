@@ -1,4 +1,4 @@
-"""Loses packets that arrive at one socket, by a filter of Linux. It needs no rights, and ends with the socket."""
+"""Drops packets that arrive at one socket. The Linux socket filter needs no root, and ends with the socket."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Arranges a new cluster as it is operated: who leads PD, and where the replicas are."""
+"""Applies the user's priorities and placement rules to a new cluster: who leads PD, and where the replicas are."""
 
 from __future__ import annotations
 

@@ -87,7 +87,7 @@ class TikvLookout:
         self._names: dict[int, str] = {}  # the names of the stores by id
         self._status_urls: dict[str, str] = {}
         self._leading = ""  # the member that named itself as the leader, and had a majority
-        self._quiet_until = 0.0  # until then, only a sign of slowness leads to a question about evictions
+        self._quiet_until = 0.0  # until then, ask for evictions only if a store seems slow
         self._evictor: dict[str, Any] = {}  # the configuration of PD's scheduler for slow stores
 
     async def close(self) -> None:
@@ -123,7 +123,7 @@ class TikvLookout:
     async def pd_leader(self) -> str | None:
         """Ask each member for its own view, so that none waits for a dead leader.
 
-        While the last leader names itself, its word is enough: it resigns before another member can be elected.
+        If the last leader still names itself, ask no other member: a leader resigns before another can be elected.
         """
         if self._leading and await self._leader_known_to(self._members[self._leading]) == self._leading:
             return self._leading

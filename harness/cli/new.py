@@ -66,7 +66,7 @@ def new_scenario(name: str, folder: Path) -> str:
         raise UsageError(f"{path.name} exists already: remove it, or run this command in another folder")
     path.write_bytes(OWN_ROWS[name].read_bytes())
     return f"""\
-{path.name} has the row {name}. Edit it, and give it another name if it becomes another failure:
+{path.name} describes the row {name}. Edit it, and rename the file to name your own row. Then try it:
 
     quorumquake drill --scenario {path.name} --dry-run
     quorumquake drill --scenario {path.name} --cluster docker"""

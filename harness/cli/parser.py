@@ -308,7 +308,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
     metavar="FILE",
     type=click.Path(path_type=Path),
     multiple=True,
-    help="Measure this scenario as a row with the file's name. May be repeated.",
+    help="Measure this scenario as a row that is named after the file. May be repeated.",
 )
 @dry_run_option("Print the failures and stop.")
 @_JUNIT

@@ -127,7 +127,7 @@ class DrillOptions(Output):
         (), SETTINGS, "Compare with a second side that also has this setting, written as for --set; may be repeated."
     )
     judge: tuple[str, ...] = option(
-        "none", NAMES, "Columns that a comparison judges, such as down. Fewer need fewer repeats. [default: all]"
+        "none", NAMES, "Judge only these columns in a comparison, such as down; that saves repeats. [default: all]"
     )
 
 

@@ -149,7 +149,7 @@ def _for_all_keys(rule: Rule, name: str) -> Rule:
             "remove the rule, or empty its start_key and end_key so that it covers all keys"
         )
     if rule.is_witness:
-        raise UsageError(f"the rule {printable(name)} has witnesses, whose lack of data the checks would report")
+        raise UsageError(f"the rule {printable(name)} has witnesses, which the checks would report as lost data")
     if rule.isolation_level not in ("", *(rule.location_labels or ())):
         raise UsageError(f"the isolation_level of the rule {printable(name)} is not among its location_labels")
     return replace(rule, id=name, group_id="", index=0, override=False, version=0, create_timestamp=0)

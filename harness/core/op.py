@@ -56,9 +56,8 @@ COLD_KEYS: Final = "cold-keys"  # a step during a deep run; see ``harness.deep.c
 SETTLE: Final = "settle"  # the wait for regions and locks at the end; see ``harness.features.settling``
 WAIT_FOR: Final = "wait-for"  # the wait before a fault of a scenario, with the id of that fault
 REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT, SETTLE, WAIT_FOR)
-# Of a fault that followed a wait, in words: in its plan what the wait saw, in its evidence why that held no longer.
-WAITED: Final = "waited"
-STATE_LOST: Final = "state_lost"
+WAITED: Final = "waited"  # in the plan of a fault that followed a wait: what the wait saw, in words
+STATE_LOST: Final = "state_lost"  # in the evidence of such a fault: why the awaited state was gone when it took effect
 
 
 class Op(msgspec.Struct, omit_defaults=True):

@@ -50,7 +50,7 @@ class Wait(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Order(msgspec.Struct, frozen=True, omit_defaults=True):
-    """When a fault of a scenario begins, if a time alone does not say it. Times are in ns.
+    """The name of a scenario's step, and what its start depends on besides a time. Times are in ns.
 
     Attributes:
         step: the number of its table in the file, which all rounds share.
@@ -130,7 +130,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"fault {self.id} ({name}{self.kind} {when}{f', round {order.round}' if order.round > 1 else ''})"
 
     def sentence(self, reason: object) -> str:
-        """Return the reason, behind the place and the title of the fault."""
+        """Return the reason, prefixed with the file, the line and the title of the fault."""
         return ": ".join(filter(None, (self.place, self.title, str(reason))))
 
     def refusal(self, reason: object) -> UsageError:

@@ -3,9 +3,9 @@
 A drill is an ordinary run of the workload ``payments``, with one more check that has a record.
 
 - Within one run, ``feature.py`` starts ``rows.py``, which injects each failure. ``recovery.py`` then waits for the
-  baseline, and ``watch.py`` records what PD says. ``checkers/drill/`` computes the figures.
+  baseline, and ``harness/watch/`` reports what PD says. ``checkers/drill/`` computes the figures.
 - Across runs, ``command.py`` repeats a drill, ``limits.py`` applies the limits, and ``compare.py`` compares two drills.
-  ``parts.py`` joins the runs of one seed, because each disaster has a run of its own.
+  ``parts.py`` joins the runs of one seed, because each disaster has a run of its own. ``versus.py`` plans two sides.
 
 A row is a scenario. ``own_rows/`` has ours, ``row_files.py`` reads the user's, and ``failures.py`` plans them.
 """

@@ -40,7 +40,7 @@ SMALLEST_GROUP: Final = 3  # in which one server is a minority
 STOP_WRITES: Final = ("disk-stall", "disk-full")
 _SILENCING: Final = ("kill", "stop", "pause", "partition", ZoneLoss.kind, *STOP_WRITES)
 _ONLY_BY_NAME: Final = ("graceful-restart",)  # older drills lack it, so a comparison with one would be unknown
-# They need nothing of what a run sets up for the other kinds of their nemeses, which would change the servers.
+# A drill skips the setup of these kinds' nemeses: only other kinds need it, and it would change the servers.
 _WITHOUT_SETUP: Final = (RollingRestart.kind, "clock-skew", *OUTAGE_KINDS)
 _BASELINE_S: Final = (10, 30)  # the shortest, for a short --failure-time, and the usual one
 # These only serve to estimate the length of a drill.
@@ -74,7 +74,7 @@ def _without_steps(name: str) -> WrittenRow:
 
 
 def plain_kind(kind: str) -> str:
-    """Return the kind without the mark of an outage: ``disk-full`` for ``outage-disk-full``."""
+    """Return the kind without the prefix of an outage: ``disk-full`` for ``outage-disk-full``."""
     return kind.removeprefix(f"{OUTAGE}-")
 
 

@@ -98,7 +98,7 @@ class Majorities:
         return ""
 
     def _why_no_second_site(self, effects: Sequence[Effect], stopped: set[str], now: int) -> str:
-        """With DR Auto-Sync, a commit needs both sites. PD should end that soon after ``wait-store-timeout``."""
+        """With DR Auto-Sync, a commit needs both sites until PD goes async, soon after ``wait-store-timeout``."""
         if (sites := self._sites) is None:
             return ""
 

@@ -22,7 +22,7 @@ _POLL_NS: Final = 200 * MILLISECOND
 
 
 class Played(NamedTuple):
-    """What has become of the faults of a row.
+    """The outcome of the faults of a row.
 
     Attributes:
         nodes: the nodes that they have hit.

@@ -88,7 +88,7 @@ def can_differ(figures: Sequence[Figure], floor: float) -> bool:
 
 
 def repeats_for_a_shift(tests: int, odd: int = 0) -> int:
-    """Return the fewest repeats a side that can show worse or better, even if ``odd`` runs have any figure at all."""
+    """Return the fewest repeats for each side that can show worse or better, even if ``odd`` runs are outliers."""
     return next(n for n in itertools.count(1) if _critical_rank(n, n, _strict_risk(tests)) > odd * n)
 
 

@@ -113,7 +113,7 @@ class Recovery:
         if watch.sync_state not in ("", SYNC):
             return f"DR Auto-Sync is in the state {watch.sync_state}"
         if watch.sync_state and now < since + _NEW_LEADER_NS:
-            return "a new leader of PD changes no state of DR Auto-Sync for a minute"
+            return "a new leader of PD keeps the state of DR Auto-Sync for a minute"
         return ""
 
     async def _readmit(self) -> Sequence[str]:

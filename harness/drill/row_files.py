@@ -68,9 +68,9 @@ def read_rows(paths: Sequence[Path], given: Mapping[str, Any]) -> RowFiles:
 
 def _require_row(path: Path, scenario: Scenario) -> None:
     if not re.fullmatch(ROW_NAME, path.stem):
-        raise UsageError(f"{path}: the file names its row, so use up to 40 letters, digits, dashes and underscores")
+        raise UsageError(f"{path}: a row is named after its file, so use up to 40 letters, digits, - and _")
     if path.stem in _RESERVED:
-        raise UsageError(f"{path}: the file names its row, and {path.stem} has another meaning; rename the file")
+        raise UsageError(f"{path}: a row is named after its file, and {path.stem} has another meaning; rename the file")
     if scenario.spec.workload != WORKLOAD:
         raise UsageError(
             f"{path}: a drill runs the workload {WORKLOAD}, not {scenario.spec.workload}; remove that line"

@@ -67,7 +67,7 @@ class RowPair:
             self._unfair |= dict.fromkeys(_GROW_WITH_TIME, "it depends on the length of the fault, which differs")
         self.has_other_steps = len({row.digest for row in (*self._a, *self._b) if row.state == "measured"}) > 1
         if self.has_other_steps:
-            self._unfair |= dict.fromkeys(COLUMNS, "the rows have one name, but other steps")
+            self._unfair |= dict.fromkeys(COLUMNS, "the rows have the same name, but different steps")
         self.crowding = next(filter(None, (repeat.crowding_in(failure) for repeat in (*a.repeats, *b.repeats))), "")
         if self.crowding:
             self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {self.crowding}")

@@ -145,7 +145,7 @@ class Rows:
     async def _await_targets(self, steps: Sequence[PlannedFault]) -> int:
         """Wait until the guards allow the first step, and the stores that a step will slow have a low slow score.
 
-        Return the highest of these scores. Raise NotApplicable if the guards do not give way.
+        Return the highest of these scores. Raise NotApplicable if the guards keep refusing.
         """
         deadline = self._clock.now() + _TARGET_NS
         slowing = [step for step in steps if plain_kind(step.kind) in _RAISE_SCORE]
@@ -177,7 +177,7 @@ class Rows:
                 return [node for node in step.plan.get("nodes", ()) if node in self._topology.servers]
 
     async def _why_refused(self, step: PlannedFault) -> str:
-        """Return why the user's cluster cannot bear a step now. The nemesis checks that again.
+        """Return why a step is unsafe on the user's cluster now. The nemesis checks that again.
 
         Raise NotApplicable if the hosts file forbids its target, because no wait changes that.
         """

@@ -92,7 +92,7 @@ def _notes_on_repeats(repeats: int, tests: int) -> Iterator[str]:
     if repeats < fewest:
         yield f"warning: the repeats are too few to call any figure better or worse; give --repeat {fewest}{fewer}"
     elif repeats < safe:
-        yield f"one odd run can prevent a judgement; to rule that out, give --repeat {safe}{fewer}"
+        yield f"one outlier can prevent a judgement; to rule that out, give --repeat {safe}{fewer}"
 
 
 def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOutcome]) -> dict[str, RunOutcome]:

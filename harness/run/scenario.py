@@ -228,7 +228,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
 
 
 def _needed_s(faults: Sequence[PlannedFault], spec: RunSpec) -> float:
-    """Return a time limit that even slow steps keep. An outage needs the usual limit besides, for its calm."""
+    """Return a time limit that suffices even for slow steps. Each outage adds the usual limit, for its calm."""
     calms_ns = spec.time_limit_ns * sum(fault.kind in OUTAGE_KINDS for fault in faults)
     return float(math.ceil((longest_ns(faults) + calms_ns + REST_NS) / SECOND))
 

@@ -1,4 +1,4 @@
-"""Finds the damage that a cluster has carried over from before the run."""
+"""Detects stores that are evicted, not up or short of leaders before the run begins."""
 
 from __future__ import annotations
 

@@ -120,7 +120,7 @@ def _covering(regions: Sequence[SeenRegion]) -> dict[int, Sequence[str]]:
 
 
 async def _measure_lags(lookout: Lookout, groups: Mapping[int, Sequence[str]]) -> dict[str, int]:
-    """Return how far each store is behind its leaders in these regions. The questions wake no region."""
+    """Return how far each store is behind its leaders in these regions. The queries wake no region."""
 
     async def compare(group: int) -> list[tuple[int, str]]:
         answers = await asyncio.gather(*(lookout.replica(group, node) for node in groups[group]))

@@ -1,4 +1,4 @@
-"""Keeps what PD has last said of the cluster, and reports each change to a drill."""
+"""Polls PD for the state of the cluster, and reports each change to a drill."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorumquake.harness.system.tuning import usable_cores
 _REGIONS_NS: Final = 250 * MILLISECOND
 _SERVERS_NS: Final = 500 * MILLISECOND
 _SYNC_NS: Final = 200 * MILLISECOND
-_MODE_NS: Final = 10 * SECOND  # between two questions to a PD that has shown no state of DR Auto-Sync
+_MODE_NS: Final = 10 * SECOND  # between two queries to a PD that has shown no state of DR Auto-Sync
 _COUNT_NS: Final = 30 * SECOND
 
 
@@ -45,11 +45,11 @@ class ClusterWatch:
         self._loops: list[asyncio.Task[None]] = []
 
     def open(self, lookout: Lookout, keys: int) -> None:
-        """Use this lookout, which watches so many keys."""
+        """Use this lookout, and note how many keys it watches."""
         self.lookout, self._keys = lookout, keys
 
     async def refresh(self) -> None:
-        """Ask each question once, unless ``closely`` does."""
+        """Poll everything once, unless ``closely`` is polling already."""
         if self._loops:
             return
         now = self.clock.now()

@@ -16,7 +16,7 @@ from quorumquake.reports.drill.summary import rows_of, summary_of
 NOT_RUN: Final = "not run"
 # The states of ``Down`` that have no upper bound.
 NO_FAILOVER: Final = {"until-repair": "not back while the fault lasted", "never": "not back after the repair"}
-FORCED: Final = "forced by the faults"  # the state ``forced``, which blames nobody
+FORCED: Final = "forced by the faults"  # the words for the state ``forced``
 _NUMBER: Final = re.compile(r"\d[\d.,]*")
 
 

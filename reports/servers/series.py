@@ -116,13 +116,13 @@ def series_notes(series: Series) -> list[tuple[str, str]]:
     if evicted:
         named = [f"{store} ({_period(spans)})" for store, spans in islice(evicted.items(), _NAMED_EVICTIONS)]
         more = [f"{len(evicted) - len(named)} more"] if len(evicted) > len(named) else []
-        notes.append(("Eviction.", f"PD kept leaders away from {listed(named + more)}, which it took for slow."))
+        notes.append(("Eviction.", f"PD kept leaders away from {listed(named + more)}, which it considered slow."))
     overloads = series.overloads()
     longest = max(overloads, key=lambda span: span.end - span.begin, default=None)
     if longest and longest.end - longest.begin >= _LONG_OVERLOAD_NS:
         text = (
             f"The machine of the harness had almost no idle CPU for {_length(overloads) / _length(series.busy):.0%} of "
-            f"the time, longest {_period([longest])}. Slow or failed operations then need not come from a fault."
+            f"the time, longest {_period([longest])}. That, and not a fault, may explain slow or failed operations."
         )
         notes.append(("Overloaded machine.", text))
     return notes

@@ -13,7 +13,7 @@ from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd.operations import PdFaults
 from quorumquake.harness.core.errors import EnvironmentFailure
 
-UNCHANGED_S: Final = 10.0  # without a leader that returns, after which PD seems content
+UNCHANGED_S: Final = 10.0  # if no leader returns for this long, PD has probably finished balancing
 ANSWER_S: Final = 20.0  # for PD to take an order; it may have just elected a leader
 
 

@@ -159,8 +159,8 @@ def config_of(
 def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     """Return the settings in a server's configuration file, the user's or else ours, before options override any.
 
-    With a topology, the user's file lies over its settings. PD's settings include those of ``--set``; a store has them
-    in ``store_layers``. Raises like ``config_of``.
+    The user's file overrides a topology's settings. The result includes ``--set`` for PD; ``store_layers`` adds it for
+    a store. Raises like ``config_of``.
     """
     name = options.pd_config if role == "pd" else options.kv_config
     below = getattr(options.topology, role) if options.topology else {}
