@@ -66,7 +66,11 @@ def report_address(repeat: Repeat) -> str:
 
 
 def _run_with(row: Row, repeat: Repeat) -> Repeat:
-    return next((run for run in repeat.further if run.table and row in run.table.rows), repeat)
+    """Return the run of a seed that had this row. A disaster names its folder; the other rows share the run left."""
+    if row.aftermath:
+        return next((run for run in repeat.runs if run.folder == row.aftermath.folder), repeat)
+    of_disasters = {other.aftermath.folder for other in (repeat.table.rows if repeat.table else ()) if other.aftermath}
+    return next((run for run in repeat.runs if run.folder not in of_disasters), repeat)
 
 
 def _badness(row: Row) -> tuple[bool, float]:

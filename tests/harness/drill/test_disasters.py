@@ -4,6 +4,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.pd.two_sites import rules_of
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
@@ -15,10 +16,13 @@ from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.records.drill.disasters import DISASTERS
-from quorumquake.harness.records.drill.table import Transfers
+from quorumquake.harness.records.drill.table import Aftermath, Transfers
 from quorumquake.harness.run.clusters import needs_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.reports.drill.detail import detail_of
+from quorumquake.reports.drill.lines import lines_of
+from quorumquake.reports.drill.summary import summarise
 from tests.harness.drill.cases import repeat, row
 from tests.support.rounds import draw_of, plan_round
 
@@ -145,6 +149,16 @@ def test_the_runs_of_a_seed_make_one_table_with_the_worst_verdict():
     cut_short = joined([sound, broken], planned)
     assert [row.state for row in cut_short.table.rows] == ["measured", "measured", "unknown"]
     assert cut_short.table.lost is None
+
+
+@pytest.mark.parametrize("worst", ["usual", "disaster"])
+def test_each_row_links_to_the_timeline_of_its_own_run(worst):
+    rows = {"usual": row(), "disaster": row("majority-lost", aftermath=Aftermath(""))}
+    codes = {"usual": ExitCode.VALID, "disaster": ExitCode.VALID, worst: ExitCode.ANOMALY}
+    runs = [replace(repeat(own, code=codes[folder]), folder=folder) for folder, own in rows.items()]
+    repeats = [joined(runs, [("store-dies",), ("majority-lost",)])]
+    links = [detail_of(1, line, repeats).timeline for line in lines_of(repeats, summarise(repeats))[1:]]
+    assert links == ["./usual/report.html#row=store-dies", "./disaster/report.html#row=majority-lost"]
 
 
 @pytest.mark.long
