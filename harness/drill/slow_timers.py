@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from quorumquake.harness.config.options import RunOptions
+from quorumquake.harness.drill.failures import chosen_rows
 from quorumquake.harness.records.stalls.bound import Timers
 
 
 def notes_on_timers(options: RunOptions) -> list[str]:
     """Return a sentence if the election timers of new servers prolong the failures."""
-    if options.docker is None or options.failure_time_s:
+    if options.docker is None or options.failure_time_s or not any(row.scaled for row in chosen_rows(options)):
         return []
     from quorumquake.cluster.tikv.setup.cluster import ClusterSetup  # noqa: PLC0415 (a check loads nothing of TiKV)
     from quorumquake.cluster.tikv.setup.store import RunNeeds  # noqa: PLC0415

@@ -176,3 +176,4 @@ def test_a_failure_lasts_as_long_as_the_surviving_stores_need(tmp_path, topology
     plan = plan_run(spec_of(tmp_path / "far.yaml", "store-dies"))
     assert [row.duration for row in plan.schedule.drill.rows] == [seconds * 10**9]
     assert any("--failure-time" in note for note in notes_on_timers(plan.spec)) == (seconds > 45)
+    assert not notes_on_timers(spec_of(tmp_path / "far.yaml", "rolling-restart"))  # no timer scales this row
