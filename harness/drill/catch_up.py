@@ -48,6 +48,7 @@ class CatchUp:
 
     Attributes:
         whole: two times, between which the last replica caught up; None until then.
+        behind_at: when a replica was last seen behind a leader; at first the time of the repair.
         why_not: why a replica had not caught up at the last poll, as a phrase.
     """
 
@@ -66,7 +67,7 @@ class CatchUp:
         self._watch = watch
         self._lookout = lookout
         self._clock = clock
-        self._behind_at = since
+        self.behind_at = since
         self._done: set[Replica] = set()
         self.whole: tuple[int, int] | None = None
         self.why_not = ""
@@ -86,7 +87,7 @@ class CatchUp:
         reasons = await asyncio.gather(*(self._compare(group, nodes) for group, nodes in groups.items()))
         self.why_not = next(filter(None, reasons), "")
         if not self.why_not:
-            self.whole = (self._behind_at, self._clock.now())
+            self.whole = (self.behind_at, self._clock.now())
 
     async def _compare(self, group: int, nodes: Sequence[str]) -> str:
         """Return why a replica of one group on these nodes has not caught up; empty if all have."""
@@ -103,7 +104,7 @@ class CatchUp:
             elif own.term >= leader.term and min(own.last, own.applied + _UNAPPLIED) >= leader.committed:
                 self._done.add((group, node))
             else:
-                self._behind_at = max(self._behind_at, asked)
+                self.behind_at = max(self.behind_at, asked)
                 why_not = f"{node} is still behind the leader of {title}"
         return why_not
 

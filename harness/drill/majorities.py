@@ -22,6 +22,7 @@ from quorumquake.nemesis.effects import Effect, Impaired
 
 _POLL_NS: Final = 100 * MILLISECOND
 _CATCH_UP_NS: Final = 250 * MILLISECOND
+_ELECTION_NS: Final = 20 * SECOND
 _SWITCH_NS: Final = 20 * SECOND  # for PD to change the state, and for two heartbeats of the stores
 
 
@@ -56,7 +57,7 @@ class Majorities:
         self._members = members
         self._catch_up_of = catch_up_of
         self._sites = sites
-        self._both_sites_at = clock.now()
+        self._both_sites_at = self._changed_at = clock.now()  # the second: when a server last left or returned
         self._returned: dict[str, CatchUp] = {}
         self.forced: list[Forced] = []
 
@@ -68,6 +69,8 @@ class Majorities:
             while True:
                 faults, now = self._nemesis.in_force(), self._clock.now()
                 before, away = away, {node for fault in faults if _stops_replication(fault) for node in fault.targets}
+                if away != before:
+                    self._changed_at = now
                 for node in sorted(before - away):
                     if catch_up := self._catch_up_of(node):
                         self._returned[node] = catch_up
@@ -114,7 +117,10 @@ class Majorities:
         return "kept the sites apart while DR Auto-Sync needed both" if needs_both else ""
 
     def _lags(self, group: int, node: str) -> bool:
-        return node in self._returned and not self._returned[node].has_caught_up(group, node)
+        """Only a leader shows that a replica is behind. If none is elected in time, the lag is no excuse any more."""
+        if (catch_up := self._returned.get(node)) is None or catch_up.has_caught_up(group, node):
+            return False
+        return self._clock.now() < max(catch_up.behind_at, self._changed_at) + _ELECTION_NS
 
     def _why_unreachable(self, effects: Sequence[Effect], stopped: set[str]) -> str:
         """No election helps clients that are cut off from a leader, as long as a majority still hears it."""

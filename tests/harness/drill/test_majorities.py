@@ -34,7 +34,7 @@ def unreachable(node):
     return ActiveFault(1, "partition", [node], [lost_by_clients([node])])
 
 
-def forced(faults, whole_at=0, sites=None):
+def forced(faults, whole_at=0, behind_at=0, sites=None):
     """Each fault comes with its start and its end. A repaired node has caught up at ``whole_at``."""
     time = SimpleNamespace(ns=0)
 
@@ -51,7 +51,9 @@ def forced(faults, whole_at=0, sites=None):
         last_pd_leader="pd1",
         sync_state="sync",
     )
-    catch_up = SimpleNamespace(whole=(0, 0), has_caught_up=lambda *_: time.ns >= whole_at * SECOND)
+    catch_up = SimpleNamespace(
+        whole=(0, 0), behind_at=behind_at * SECOND, has_caught_up=lambda *_: time.ns >= whole_at * SECOND
+    )
     clock = SimpleNamespace(now=lambda: time.ns, sleep_until=sleep_until)
     majorities = Majorities(SimpleNamespace(in_force=in_force), watch, clock, MEMBERS, lambda _: catch_up, sites=sites)
     with pytest.raises(ExceptionGroup) as ended:
@@ -68,6 +70,8 @@ def forced(faults, whole_at=0, sites=None):
         ([(dead("kv1"), 1, 9), (cut("kv2", "kv3"), 3, 5), (dead("kv2"), 7, 12)], {}, [(3, 5), (7, 9)]),
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 20)], {"whole_at": 4}, []),
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 20)], {"whole_at": 8}, [(5, 8)]),
+        ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 40)], {"whole_at": 44}, [(5, 25)]),  # no leader is elected
+        ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 40)], {"whole_at": 35, "behind_at": 34}, [(5, 35)]),
         ([(cut("kv1", *MEMBERS), 1, 9)], {}, []),
         ([(ActiveFault(1, "outage-disk-stall", ["kv1"]), 1, 9), (dead("kv3"), 4, 6)], {}, [(4, 6)]),
         ([(unreachable("kv1"), 1, 3), (unreachable("pd2"), 5, 7)], {}, [(1, 3)]),
