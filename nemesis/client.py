@@ -421,6 +421,7 @@ class NemesisClient:
             restart=functools.partial(self._restart, active),
             down=self._active.down(),
             isolated=[node for node in reversed(isolated) if node in self._topology.stores],
+            takes_substitutes=self._schedule.drill is None,
             forbidden=forbidden_nodes(active.kind, self._hosts),
             steps=self._steps,
             boundaries=self._boundaries,

@@ -25,7 +25,7 @@ def find_targets(plan: FaultParams, situation: Situation, taken: Collection[str]
         NotApplicable: no node is in the state that the plan names, and the plan has no substitute.
     """
     on, key = plan["on"], plan.get("key", 0)
-    if on in ("pd-leader", *AT_REGION):
+    if on in ("pd-leader", *AT_REGION) and situation.takes_substitutes:
         leader = _leader(on, situation, key)
         return list(plan["nodes"]) if leader is None else [leader]
     if any(entry in (*PICKS, *situation.topology.steps, *situation.steps) for entry in entries_of(on)):

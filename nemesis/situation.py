@@ -142,6 +142,7 @@ class Situation(msgspec.Struct):
         down: the nodes whose process a fault holds down, each with ``paused`` or ``dead``.
         isolated: the stores that a partition in force cuts off, the latest first.
         steps: the targets of the scenario's named steps that have begun.
+        takes_substitutes: whether a fault may hit the plan's nodes if no leader is known. A drill's row may not.
         forbidden: the nodes on which a hosts file does not allow this fault.
         boundaries: the numbers of the keys at which regions start; a successful split adds one.
         restart: stops a node, by SIGKILL unless it is ``graceful``, and starts it again. Other faults on it stay in
@@ -161,6 +162,7 @@ class Situation(msgspec.Struct):
     down: Mapping[str, str] = {}
     isolated: Sequence[str] = ()
     steps: Mapping[str, Sequence[str]] = {}
+    takes_substitutes: bool = True
     forbidden: Sequence[str] = ()
     boundaries: set[int] = set()
     clients: ClientProcesses | None = None

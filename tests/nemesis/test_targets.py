@@ -77,6 +77,12 @@ def test_no_other_node_is_hit_while_the_leaders_are_unknown(on):
         targets(on, Leaders(None, (None,) * 6))
 
 
+def test_only_a_run_takes_a_substitute_for_an_unknown_leader():
+    assert targets("pd-leader", Leaders(None)) == ["pd1"]
+    with pytest.raises(NotApplicable):
+        targets("pd-leader", Leaders(None), takes_substitutes=False)
+
+
 @pytest.mark.parametrize(
     ("on", "words"),
     [
