@@ -70,7 +70,7 @@ def forced(faults, whole_at=0, behind_at=0, sites=None):
         ([(dead("kv1"), 1, 9), (cut("kv2", "kv3"), 3, 5), (dead("kv2"), 7, 12)], {}, [(3, 5), (7, 9)]),
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 20)], {"whole_at": 4}, []),
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 20)], {"whole_at": 8}, [(5, 8)]),
-        ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 40)], {"whole_at": 44}, [(5, 25)]),  # no leader is elected
+        ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 50)], {"whole_at": 50}, [(5, 25)]),  # no leader is elected
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 40)], {"whole_at": 35, "behind_at": 34}, [(5, 35)]),
         ([(cut("kv1", *MEMBERS), 1, 9)], {}, []),
         ([(ActiveFault(1, "outage-disk-stall", ["kv1"]), 1, 9), (dead("kv3"), 4, 6)], {}, [(4, 6)]),
