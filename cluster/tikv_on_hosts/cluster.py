@@ -89,7 +89,8 @@ class ClusterWithHosts:
 
         The metrics reader is replaced by one that names the stores as the hosts file does.
         """
-        return replace(self._cluster.facilities(), meter=self.meter, hosts=self, lookout=self._open_lookout)
+        lookout = None if self._api is None else self._open_lookout
+        return replace(self._cluster.facilities(), meter=self.meter, hosts=self, lookout=lookout)
 
     def _open_lookout(self, keys: Sequence[bytes]) -> TikvLookout:
         """Return a lookout that asks all members of PD in the file, because the URL may name only one."""
