@@ -7,3 +7,4 @@ from quorumquake.cluster.api.combined import CombinedFaults as CombinedFaults
 from quorumquake.cluster.api.faults import *
 from quorumquake.cluster.api.links import *
 from quorumquake.cluster.api.store import *
+from quorumquake.harness.history.links import CLIENTS as CLIENTS

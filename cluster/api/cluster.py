@@ -33,9 +33,6 @@ class Node(msgspec.Struct, frozen=True):
     labels: tuple[tuple[str, str], ...] = ()
 
 
-CLIENTS: Final = "clients"  # stands for all clients, where a link expects the name of a node
-
-
 class Capability(msgspec.Struct, frozen=True):
     """Whether a cluster supports a kind of fault, and if not, why."""
 
