@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorumquake.cluster.api import Degradation
-from quorumquake.cluster.linux.machine import NOT_INSTALLED, Machine, run_checked
+from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine, run_checked
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 HANDLE: Final = "5155:"  # identifies our discipline
@@ -74,7 +74,10 @@ async def shape(node: Machine, hows: Mapping[str, Degradation]) -> None:
                 lines.append(
                     f"filter add {device} parent {HANDLE} protocol ip u32 match ip dst {address} flowid {group}"
                 )
-    await run_checked(node, ["tc", "-batch", "-"], "".join(f"{line}\n" for line in lines))
+    result = await node.run(["tc", "-batch", "-"], "".join(f"{line}\n" for line in lines))
+    if result.status:
+        cause = CommandResult(result.status, "", result.err.partition("Command failed")[0])  # without the line's number
+        raise EnvironmentFailure(f"tc fails in the network of {node.name}: {cause.complaint}")
 
 
 def _disciplines(hows: Mapping[str, Degradation]) -> dict[str, str]:
