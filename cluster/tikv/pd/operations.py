@@ -83,10 +83,11 @@ class PdFaults:
 
     async def look(self) -> None:
         """Ask PD for the leaders. If PD does not answer, it has no known leader, and the regions stay as they were."""
+        was_silent = self._pd_leader is None  # a restore makes a new cluster, whose stores have the same ids
         self._pd_leader = await self._api.leader()
         try:
             regions = await self._api.regions()
-            if any(store not in self._stores for region in regions for store in region.stores):
+            if was_silent or any(store not in self._stores for region in regions for store in region.stores):
                 self._stores = {store.id: self._name_at(store.address) for store in await self._api.stores()}
             self._regions = regions
         except PdError:
