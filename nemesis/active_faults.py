@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api import Evidence, Faults, Link
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.effects.base import Effect, Resource, merge_evidence, reconcile
@@ -21,12 +21,22 @@ from quorumquake.nemesis.effects.processes import is_dead
 
 
 class ActiveFault(msgspec.Struct):
-    """A fault that has been injected, with its effects that are not undone yet, in the order of injection."""
+    """A fault that has been injected, with its effects that are not undone yet, in the order of injection.
+
+    ``links`` are those between its two sides, if it has sides.
+    """
 
     id: int
     kind: str
     targets: list[str]
     effects: list[Effect] = []
+    links: Sequence[Link] = ()
+
+    def isolated(self, stores: Collection[str]) -> list[str]:
+        """Return the first target of a partition if it is a store. With two sides, it must lose a link to a store."""
+        apart = {end for link in self.links if all(end in stores for end in link) for end in link}
+        targets = [node for node in self.targets if node in apart or not self.links]
+        return [node for node in targets[:1] if node in stores and self.kind == "partition"]
 
 
 def has_majority(nodes: Sequence[str], effects: Sequence[Effect], absent: Collection[str] = ()) -> bool:

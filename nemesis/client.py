@@ -299,7 +299,7 @@ class NemesisClient:
             for leftover in self.in_force():  # of an attempt that failed
                 await self._undo(leftover)
             await admit(fault.kind, injection, self._hosts)
-        active.targets = injection.targets
+        active.targets, active.links = injection.targets, injection.links
         self._write_to_journal(active, [*injection.effects, *injection.then])
         try:
             inject = functools.partial(self._active.inject, active, injection.effects)
@@ -413,14 +413,13 @@ class NemesisClient:
     async def _situation(self, active: ActiveFault, ends_at: float = math.inf) -> Situation:
         if not self.waits.is_hurried(active.id):
             await self._faults.look()
-        isolated = [node for fault in self.in_force() if fault.kind == "partition" for node in fault.targets[:1]]
         return Situation(
             faults=self._faults,
             topology=self._topology,
             keys=self._keys,
             restart=functools.partial(self._restart, active),
             down=self._active.down(),
-            isolated=[node for node in reversed(isolated) if node in self._topology.stores],
+            isolated=[node for fault in self.in_force()[::-1] for node in fault.isolated(self._topology.stores)],
             takes_substitutes=self._schedule.drill is None,
             forbidden=forbidden_nodes(active.kind, self._hosts),
             steps=self._steps,

@@ -76,6 +76,13 @@ def test_a_fault_can_aim_at_the_store_that_a_partition_cuts_off(cluster, nemesis
     assert cluster.run(nemesis.do("start-clock-skew", skew)).value["targets"] == ["kv3"]
 
 
+def test_a_store_that_has_lost_only_pd_is_not_the_isolated_one(cluster, nemesis):
+    cluster.run(nemesis.do("start-partition", id=1, on="one", nodes=["kv3"], direction="in"))
+    cluster.run(nemesis.do("start-partition", id=2, on="one", nodes=["kv2"], to="pds", direction="both"))
+    skew = {"id": 3, "on": "isolated", "key": 0, "nodes": ["kv1"], "offsets_ms": [-20_000]}
+    assert cluster.run(nemesis.do("start-clock-skew", skew)).value["targets"] == ["kv3"]
+
+
 def test_transferring_a_missing_leader_is_an_error(cluster, nemesis):
     done = cluster.run(nemesis.do("pd-transfer", id=1))
     assert done.error == "PD has no leader just now"
