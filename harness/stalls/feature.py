@@ -128,7 +128,7 @@ class Stalls(RecordedCheck):
                 return False
         self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
         self._faults = FaultWatch()
-        self._has_sites = bool(facilities_of(self.run.cluster).sites)
+        self._sites = facilities_of(self.run.cluster).sites
         self._keys = KeyWatch(self.run.workload)
         self._prober: Prober | None = None
         self._watching = asyncio.Lock()
@@ -199,8 +199,10 @@ class Stalls(RecordedCheck):
         nemesis = self.run.nemesis
         if nemesis is None:
             return Conditions()
-        has_sites = self._has_sites or bool(self.run.watch and self.run.watch.sync_state)
-        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force(), has_sites=has_sites)
+        second_site = self._sites.second if self._sites else ()
+        if not self._sites and self.run.watch and self.run.watch.sync_state:  # any of the user's nodes may be there
+            second_site = [node.name for node in self.run.cluster.nodes]
+        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force(), second_site)
 
     def limit_safe_point(self, ts: int) -> int:
         self._safe_point = max(self._safe_point, ts)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Final
 
 from quorumquake.checkers.stalls.sweeps import LIBRARY_FAILURES
@@ -37,11 +38,11 @@ class FaultWatch:
         return any(f.startswith("start-") for f, _ in self._under_way)
 
     def conditions(
-        self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault], *, has_sites: bool = False
+        self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault], second_site: Collection[str] = ()
     ) -> Conditions:
         """Return the conditions since the last call. An effect that does not state its harm is an excuse.
 
-        With the two sites of DR Auto-Sync, each fault is one, because a healthy majority does not suffice for a write.
+        So is harm to the ``second_site`` of DR Auto-Sync, without which a healthy majority cannot commit.
         """
         gone: set[str] = set()
         weak: set[str] = set()
@@ -50,7 +51,8 @@ class FaultWatch:
         self._seen.clear()
         for fault in in_force:
             for effect in fault.effects:
-                if (harm := effect.harm) is None or has_sites:
+                harm = effect.harm
+                if harm is None or any(node in second_site for node in chain(harm.gone, harm.weak, *harm.cuts)):
                     excuses.add(fault.kind)
                 else:
                     gone.update(harm.gone)

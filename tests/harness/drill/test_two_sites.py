@@ -4,12 +4,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorumquake.cluster.api import Cut
 from quorumquake.cluster.api.drill import SeenRegion, SeenStores
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.drill.recovery import Recovery
 from quorumquake.harness.stalls.surroundings import FaultWatch
+from quorumquake.nemesis.active_faults import ActiveFault
+from quorumquake.nemesis.effects import Dead, Severed
 
 
 def watch_in(state):
@@ -18,14 +21,19 @@ def watch_in(state):
     return SimpleNamespace(sync_state=state, pd_leader="pd1", **seen)
 
 
-def killed(store):
-    effect = SimpleNamespace(holds_down=(store,), harm=SimpleNamespace(gone=(store,), weak=(), cuts=()))
-    return SimpleNamespace(kind="kill", targets=[store], effects=[effect])
-
-
-@pytest.mark.parametrize("has_sites", [False, True])
-def test_in_two_sites_a_lost_store_excuses_a_stall(has_sites):
-    assert bool(FaultWatch().conditions([killed("kv3")], [], has_sites=has_sites).excuses) == has_sites
+@pytest.mark.parametrize(
+    ("effect", "second_site", "is_excuse"),
+    [
+        (Dead("kv3"), (), False),
+        (Dead("kv3"), ("pd3", "kv3"), True),
+        (Dead("kv1"), ("pd3", "kv3"), False),
+        (Severed(Cut.one_way(["kv1"], ["kv3"])), ("pd3", "kv3"), True),
+        (Severed(Cut.one_way(["kv1"], ["kv2"])), ("pd3", "kv3"), False),
+    ],
+)
+def test_only_harm_to_the_second_site_excuses_a_stall(effect, second_site, is_excuse):
+    fault = ActiveFault(1, "fault", [], [effect])
+    assert bool(FaultWatch().conditions([fault], [], second_site).excuses) == is_excuse
 
 
 @pytest.mark.parametrize(
