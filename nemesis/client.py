@@ -183,7 +183,7 @@ class NemesisClient:
             return _completion(op, value, "; ".join(result.failures))
         if op.f in self._others:
             return await self._others[op.f](op)
-        done = await carry_out(op, self._dispatch(op), lambda _: "it did not take effect" if op.f in FAULTS else "")
+        done = await carry_out(op, self._dispatch(op), lambda _: "it did not come about" if op.f in FAULTS else "")
         if STEP in done.value:
             self._steps[done.value[STEP]] = done.value["targets"]
         return done
