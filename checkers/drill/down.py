@@ -66,7 +66,9 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     ends = [*(outage.proven for outage in late), times.end]
     unseen = max(region.longest_unproven(*span) for span in zip(begins, ends, strict=True) for region in regions)
     affected = len(frozenset[int]().union(*(outage.regions for outage in outages)))
-    longest = seconds(*map(max, zip(*lengths, strict=True))) if times.has_steps and lengths[1:] else None
+    has_service = state == "failover" and early and early[0].served - times.effect > _LATE  # within the total
+    own = [_length(outage, times) for outage in outages]
+    longest = seconds(*map(max, zip(*own, strict=True))) if has_service or (times.has_steps and own[1:]) else None
     return Downtime(Down(state, total, affected, unseen / SECOND, longest), of_regions, outages, times)
 
 

@@ -42,7 +42,7 @@ def outage_sentence(lines: Sequence[Line]) -> str:
     longest = max(outages, key=lambda outage: _longest(outage[0]).least)
     failure = _in_sentence(line)
     if down.state == "failover" and any(row.aftermath for row in line.rows):  # writes may have been down before
-        return f"After the disaster, writes were down for {_length(down)} ({failure})."
+        return f"After the disaster, writes were down for {_length(down, down.seconds)} ({failure})."
     if down.state == "failover":
         return f"The longest outage of writes lasted {_length(down)} ({failure})."
     if down.state == "forced":

@@ -61,7 +61,7 @@ class Down(msgspec.Struct, frozen=True):
             to serve, and no failover has failed apart from that.
         regions: how many regions were seen to be down at some time.
         unseen: the longest further outage that could have gone unseen, because too little was tried.
-        longest: the longest of the outages that ``seconds`` adds up; None unless a row with steps had several.
+        longest: the longest single outage, if ``seconds`` adds up those of several steps, or begins long before any.
     """
 
     state: Literal["none", "failover", "until-repair", "never", "forced"]

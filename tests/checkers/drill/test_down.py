@@ -135,6 +135,12 @@ def test_outages_at_other_times(outages, state, seconds, word):
     assert [word in remark for remark in remarks_on(found)] == [True] * bool(word)
 
 
+def test_service_before_a_late_outage_is_no_part_of_the_longest_outage():
+    down = measure(payments((FIRST, 30, 34))).down
+    assert down.longest.least <= 4 <= down.longest.most < 6 < down.seconds.least
+    assert measure(payments((FIRST, FAULT, 34))).down.longest is None
+
+
 def test_service_that_does_not_return():
     down = measure(payments((FIRST, FAULT, math.inf))).down
     assert down.state == "never"
