@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from quorumquake.harness.config.option_types import FILE
+from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.errors import UsageError
 
 
@@ -89,6 +90,11 @@ class Sites(msgspec.Struct, frozen=True):
     settings: dict[str, Any]
     first: tuple[str, ...]
     second: tuple[str, ...]
+
+    @property
+    def wait_ns(self) -> int:
+        """How long PD waits for a lost site before it goes async."""
+        return parse_duration(self.settings.get("wait-store-timeout", "1m")) or 0
 
 
 def _topology(value: Any) -> Deployment | str:

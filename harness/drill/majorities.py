@@ -9,7 +9,6 @@ from typing import Final
 
 from quorumquake.cluster.api import CLIENTS, SILENCE
 from quorumquake.cluster.api.drill import PD_GROUP, Watch
-from quorumquake.cluster.tikv.settings.values import duration_ms
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
@@ -112,7 +111,7 @@ class Majorities:
         if all(has_both(region.voters) for region in self._watch.regions):
             self._both_sites_at = now
             return ""
-        usual_ns = duration_ms(sites.settings, "wait-store-timeout", "1m") * MILLISECOND + _SWITCH_NS
+        usual_ns = sites.wait_ns + _SWITCH_NS
         needs_both = self._watch.sync_state in ("sync", "async_wait") and now < self._both_sites_at + usual_ns
         return "kept the sites apart while DR Auto-Sync needed both" if needs_both else ""
 

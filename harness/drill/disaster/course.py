@@ -19,7 +19,7 @@ from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.catch_up import lacking_entries
 from quorumquake.harness.drill.disaster.forced import ForcedRecovery, Process, go_process
 from quorumquake.harness.drill.disaster.link import DisasterFaults, Link
@@ -173,7 +173,7 @@ class Course:
         faults = self._link.faults + self._disaster.kills
         self._record(Started(clock.now(), self._name, list(range(injector.next_id, injector.next_id + faults))))
         self._record(Struck(clock.now(), moment))
-        usual_s = duration_ms(self._sites.settings, "wait-store-timeout", "1m") / 1000 + _AFTER_ASYNC_S
+        usual_s = self._sites.wait_ns / SECOND + _AFTER_ASYNC_S
         try:
             await self._link.set("cut")
             dead = await injector.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
