@@ -142,7 +142,7 @@ def scenario_text(scenario: Scenario) -> str:
             value = public_value(name, getattr(holder, option.field), harmless)
             if isinstance(value, msgspec.Struct):
                 lines += _content_lines(name, value)
-            elif value is not None and value is not False and value not in ("", {}):
+            elif value is not None and value is not False and value not in ("", {}) and (value or name != "set"):
                 lines.append(f"{name} = {toml_value(time_text(value * SECOND) if option.type is DURATION else value)}")
     if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
         lines.append(f"{MAPPING} = {toml_value(spec.mapping)}  # has the values that are {REMOVED} here")
