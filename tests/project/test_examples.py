@@ -10,6 +10,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.run.clusters import without_engine
 from tests.support.forked import quorumquake
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
@@ -69,6 +70,16 @@ def test_the_workload_of_the_example_finds_a_planted_bug(tmp_path):
         done = quorumquake(*command, *more, cwd=EXAMPLES.parent)
         assert done.returncode == code, done.stdout + done.stderr
         assert ("sold-twice" in done.stdout) is bool(code)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("file", sorted((EXAMPLES / "incidents").glob("*.toml")), ids=lambda file: file.stem)
+def test_an_incident_is_a_short_file_that_a_drill_can_plan(file, capsys):
+    assert len(file.read_text().splitlines()) <= 15
+    with without_engine(lambda _: None):
+        assert invoke(["drill", "--scenario", str(file), "--dry-run"]) == ExitCode.VALID
+    assert file.stem in capsys.readouterr().out
+    assert f"`{file.stem}`" in (EXAMPLES.parent / "docs" / "reference" / "incidents.md").read_text()
 
 
 def test_the_example_file_of_options_gives_a_schedule(tmp_path):
