@@ -1,6 +1,6 @@
 """Measures the watcher's share of a run's CPU, for the harness and the servers together. Its budget is 3 %.
 
-    quorumquake cluster up watched
+    quorumquake cluster up --name watched
     python benchmarks/bench_watch.py docker:watched
 
 It measures the idle cluster three times: unwatched, watched as in every run, and watched as in a drill. A run of

@@ -43,6 +43,7 @@ MAY_REPLACE = (
     # A spec comes in from a file, with the changes of the user.
     "harness/cli/commands.py:_spec_for_replay",
     "harness/cli/commands.py:_with_seed",
+    "harness/cli/commands.py:_read_aloud",
     "harness/cli/commands.py:_failing_at_reported",
     "harness/cli/commands.py:shrink",
     "harness/run/scenario.py:read_scenario",
