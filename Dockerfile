@@ -1,9 +1,9 @@
 # The image for runs on Kubernetes (docs/how-to/kubernetes.md): the Job, and the helpers that apply its faults.
-FROM python:3.13-slim-bookworm AS wheel
+FROM python:3.15-slim AS wheel
 COPY . /source
 RUN QUORUMQUAKE_WHEEL="linux-$(uname -m)" pip wheel --no-deps --wheel-dir /wheel /source
 
-FROM python:3.13-slim-bookworm
+FROM python:3.15-slim
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends iptables \
     && rm -rf /var/lib/apt/lists/*

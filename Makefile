@@ -1,6 +1,6 @@
-# Needs Python 3.11 (or newer) and make; everything else is set up here.
+# Needs Python 3.15 (or newer) and make; everything else is set up here.
 
-PYTHON ?= $(firstword $(foreach name,3.11 3.12 3.13 3.14 3,$(shell command -v python$(name))))
+PYTHON ?= $(firstword $(foreach name,3.15 3,$(shell command -v python$(name))))
 VENV := .venv
 LOCK := requirements/pinned.txt
 BIN := $(VENV)/bin
@@ -11,12 +11,12 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-dep
 PYTEST := $(BIN)/pytest --quiet --durations=10 --durations-min=10
 BY_FILE := --dist loadfile # a file stays with one worker, so that its fixtures are made once
 LONG := $(PYTEST) --hypothesis-profile long
-UV := uv==0.13.15
+UV := uv==0.14.1
 
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-beds test-long-and-beds all-servers test-real bench docs site pictures wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts test-long long-servers long-others test-beds test-long-and-beds all-servers test-real bench docs site pictures wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
@@ -38,9 +38,9 @@ setup: $(READY)
 
 # An environment that works keeps its Python: `venv` of another one would mix the two.
 $(READY): pyproject.toml $(LOCK)
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed; set PYTHON=/path/to/python3" >&2; exit 4; }
-	@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-		|| { echo "Python 3.11 or newer is needed, $(PYTHON) is older; set PYTHON=/path/to/python3.11" >&2; exit 4; }
+	@test -n "$(PYTHON)" || { echo "Python 3.15 or newer is needed; set PYTHON=/path/to/python3" >&2; exit 4; }
+	@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 15))' \
+		|| { echo "Python 3.15 or newer is needed, $(PYTHON) is older; set PYTHON=/path/to/python3.15" >&2; exit 4; }
 	@"$(PYTHON)" -c 'import ensurepip, venv' 2>/dev/null \
 		|| { package=python3.$$("$(PYTHON)" -c 'import sys; print(sys.version_info[1])')-venv; \
 		echo "$(PYTHON) has no venv: on Debian or Ubuntu, run 'sudo apt install $$package'" >&2; exit 4; }
@@ -87,10 +87,6 @@ scripts: node_modules/.package-lock.json
 	$(WITH_NODE) node_modules/.bin/biome check --error-on-warnings
 	$(WITH_NODE) node_modules/.bin/tsc
 
-# What depends most on the versions of Python and the libraries. The bed `pythons` tries it in two more environments.
-sample: demo
-	set -f; $(PYTEST) -m '' $$(grep -v '^#' tests/sample.txt)
-
 test-long: $(READY)
 	@$(MAKE) -j2 --keep-going long-servers scripts long-others
 
@@ -101,26 +97,18 @@ long-servers: $(READY)
 long-others: $(READY)
 	nice -n 5 $(LONG) -n auto $(BY_FILE) -m '(long or hypothesis) and not servers'
 
-# tests/support/beds.py says which tests belong to each bed. `pythons` is `make sample` in other environments.
-BEDS := chromium compose dask kubernetes pythons qemu remote-docker rust sql ssh wheel
-.PHONY: beds-servers beds-pythons
+# tests/support/beds.py says which tests belong to each bed.
+BEDS := chromium compose dask kubernetes qemu remote-docker rust sql ssh wheel
 
 test-beds: $(READY)
 	@test -z "$(BED)" -o -n "$(filter $(BEDS),$(firstword $(BED)))" -a -z "$(word 2,$(BED))" \
 		|| { echo "BED must be one of: $(BEDS)" >&2; exit 2; }
-	@$(MAKE) -j2 --keep-going $(if $(filter pythons,$(BED)),,beds-servers) $(if $(filter-out pythons,$(BED)),,beds-pythons)
-
-beds-servers: $(READY)
 	$(LONG) -n 3 --dist loadgroup -m "testbed$(if $(BED),(name='$(BED)'))"
-
-beds-pythons:
-	nice -n 5 tests/support/pythons.sh newest
-	PYTHON="$(PYTHON)" nice -n 5 tests/support/pythons.sh lowest
 
 # The beds mostly wait, and long-others only computes. So one pytest runs all tests with servers, beside the rest.
 # long-others is the last one, because it can use every core when the servers have ended.
 test-long-and-beds: $(READY)
-	@$(MAKE) -j2 --keep-going all-servers scripts beds-pythons long-others
+	@$(MAKE) -j2 --keep-going all-servers scripts long-others
 
 all-servers: $(READY)
 	$(LONG) -n 4 --dist loadgroup -m servers
@@ -161,15 +149,13 @@ wheels: $(READY)
 	done
 	@ls -l dist
 
-# pinned.txt has the newest versions that work with every Python; lowest.txt the lowest that pyproject.toml allows.
-COMPILE := build/uv/bin/uv pip compile --python-version 3.11 --upgrade --quiet \
+COMPILE := build/uv/bin/uv pip compile --python-version 3.15 --upgrade --quiet \
 	--no-annotate --custom-compile-command 'make lock'
 lock:
 	"$(PYTHON)" -m venv build/uv
 	build/uv/bin/pip install --quiet --disable-pip-version-check $(UV)
-	$(COMPILE) pyproject.toml --extra dev --universal --fork-strategy fewest --output-file requirements/pinned.txt
-	$(COMPILE) pyproject.toml --extra dev --resolution lowest-direct --output-file requirements/lowest.txt
-	$(COMPILE) --group site --universal --fork-strategy fewest --output-file requirements/site.txt
+	$(COMPILE) pyproject.toml --extra dev --universal --output-file requirements/pinned.txt
+	$(COMPILE) --group site --universal --output-file requirements/site.txt
 
 clean:
 	rm -rf $(VENV) node_modules build dist .pytest_cache .ruff_cache .hypothesis .import_linter_cache

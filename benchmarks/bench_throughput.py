@@ -33,7 +33,7 @@ import side_by_side
 import uvloop
 from side_by_side import PROCESSES, SLICE_S, WARM_UP_S, read_share, run_benchmark
 
-from quorumquake.cluster.tikv.clients.tikv_client import load_extension
+from quorumquake.cluster.tikv.clients.client_py.remote import transaction_client
 from quorumquake.harness.workers.pool import PER_WORKER
 
 ACCOUNTS = 64
@@ -78,9 +78,7 @@ def bare_worker(
 
 
 async def bare_loops(addresses: list[str], keys: list[bytes], number: int, barrier: Any) -> tuple[int, int]:
-    extension = load_extension()  # never before a fork
-
-    clients = [await extension.TransactionClient.connect(addresses, 2.0) for _ in range(PER_WORKER)]
+    clients = [await transaction_client().connect(addresses, 2.0) for _ in range(PER_WORKER)]
     if number == 0:
         txn = await clients[0].begin(False)
         for key in keys:
@@ -126,7 +124,7 @@ async def bare_read(client: Any, keys: list[bytes], remembered: list[int]) -> bo
             await txn.rollback()
     else:
         ts = await client.current_timestamp() if via == 2 else remembered[0]
-        await client.snapshot(ts, False).batch_get(keys)
+        await (await client.snapshot(ts, False)).batch_get(keys)
     return True
 
 

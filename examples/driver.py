@@ -1,6 +1,6 @@
 """A small driver: optimistic transactions by the Python package tikv-client. See 'Write a driver' in the manual.
 
-Try it with ``quorumquake test-driver --driver "python examples/driver.py"``.
+It needs Python 3.11 with tikv-client and msgspec: ``quorumquake test-driver --driver "python3.11 examples/driver.py"``.
 """
 
 from __future__ import annotations

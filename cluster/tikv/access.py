@@ -65,7 +65,7 @@ class Access:
         """Return whether a host has an address, on this machine or in ``names``. It may block."""
         try:
             return bool(socket.getaddrinfo(self.address_of(host), None))
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             return False
 
     def address_of(self, host: str) -> str:

@@ -67,7 +67,7 @@ async def check_access(addresses: Sequence[str], access: Access, *, for_clients:
             await _check_names(api)
     except PdError:
         await _check_servers("PD", addresses, access)
-    except (LookupError, TypeError, ValueError, AttributeError):
+    except LookupError, TypeError, ValueError, AttributeError:
         pass  # an answer in another format; the clients will say that no PD answers
     finally:
         await api.close()

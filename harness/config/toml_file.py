@@ -28,13 +28,11 @@ from quorumquake.harness.core.input_limits import (
 
 _BEYOND_INTEGERS: Final = 2**63  # TOML's integers have 64 bits
 
-# Possessive groups need no memory for each repetition. Up to Python 3.11.4 they keep the text that their last, failed
-# repetition has consumed, unless the last alternative is one that consumes nothing.
-_OR_FAIL: Final = r"|(?!)"
+# Possessive groups need no memory for each repetition.
 _STRING: Final = (
-    rf'"""(?:[^"\\]++|\\.?|"(?!""){_OR_FAIL})*+"{{0,5}}'
-    rf"|'''(?:[^']++|'(?!''){_OR_FAIL})*+'{{0,5}}"
-    rf'|"(?:[^"\\\n]++|\\.?{_OR_FAIL})*+"?'
+    r'"""(?:[^"\\]++|\\.?|"(?!""))*+"{0,5}'
+    r"|'''(?:[^']++|'(?!''))*+'{0,5}"
+    r'|"(?:[^"\\\n]++|\\.?)*+"?'
     r"|'[^'\n]*+'?"
 )
 _BARE: Final = r"[A-Za-z0-9_-]"
@@ -43,7 +41,7 @@ _DOT: Final = r"[ \t]*+\.[ \t]*+"
 _KEY: Final = rf"{_PART}(?:{_DOT}{_PART}){{0,{TOML_KEY.most}}}"  # also a fraction; one part more than the limit
 # Skips all that is within the limits and opens no table, then matches what the limits count.
 _TOKEN: Final = re.compile(
-    rf"(?:[^\[\]{{}}#\"'A-Za-z0-9_-]++|#[^\n]*+|{_PART}(?!{_DOT}){_OR_FAIL})*+"
+    rf"(?:[^\[\]{{}}#\"'A-Za-z0-9_-]++|#[^\n]*+|{_PART}(?!{_DOT}))*+"
     rf"(?:(?P<opening>[\[{{])|(?P<closing>[\]}}])|(?P<key>{_KEY})|(?P<long>.)|\Z)",
     re.DOTALL,
 )

@@ -251,7 +251,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """End the run with the exception of a callback or of a task that no other task awaits."""
         if context.get("message", "").endswith("exception in shielded future"):
-            return  # Python 3.14 says so about a user's task also if its owner handles the error
+            return  # asyncio says so about a user's task also if its owner handles the error
         if self._failure is None:
             self._failure = context.get("exception") or RuntimeError(context["message"])
 

@@ -35,7 +35,7 @@ async def all_of(work: Iterable[Awaitable[T]]) -> list[T]:
 def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
     """Return a future with the outcome of ``inner``. If it is cancelled, ``inner`` goes on.
 
-    From Python 3.14 on, ``asyncio.shield`` passes the error of an abandoned future to the loop's exception handler,
+    ``asyncio.shield`` passes the error of an abandoned future to the loop's exception handler,
     also if its owner handles the error. That ends a simulated run.
     """
     if inner.done():

@@ -1,8 +1,7 @@
 """Starts client processes quickly: a fork server has imported everything they need.
 
 The fork server of the standard library would import the caller's main module in each process. Ours imports only the
-workload, the stores and the features that wrap them. It does not import tikv-client, whose threads do not survive a
-fork.
+workload, the stores and the features that wrap them.
 
 All these processes end with the harness, even if it is killed: the kernel kills the server when the harness ends, and
 the client processes when the server ends.

@@ -1,7 +1,6 @@
 """A client process: carries out the operations of a few logical processes through a client library.
 
-tikv-client can hang, panic, and crash the interpreter at its exit, so it never runs in the harness itself. client-go
-runs in a child of the client process, which ends with it.
+The library runs in a child of the client process, which ends with it.
 """
 
 from __future__ import annotations
@@ -80,7 +79,7 @@ def run_client_process(job: messages.Job, sock: socket.socket) -> NoReturn:
     # uvloop needs less CPU time, which is left for the cluster under test.
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_serve(job, sock))
-        os._exit(0)  # closing the loop could crash in a thread of tikv-client
+        os._exit(0)
 
 
 async def _serve(job: messages.Job, sock: socket.socket) -> None:

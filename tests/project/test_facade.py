@@ -38,7 +38,7 @@ def test_the_package_only_exports_names():
 
 
 def test_importing_the_package_loads_no_heavy_library():
-    heavy = ["docker", "matplotlib", "networkx", "pandas", "tikv_client"]
+    heavy = ["docker", "matplotlib", "networkx", "pandas"]
     code = f"import sys, quorumquake; print([name for name in {heavy} if name in sys.modules])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
     assert done.stdout.strip() == "[]"

@@ -33,21 +33,12 @@ def versions(lock):
     return {each[1]: Version(each[2]) for each in found}
 
 
-@pytest.mark.parametrize(
-    ("lock", "required"), [("pinned.txt", REQUIRED), ("lowest.txt", REQUIRED), ("site.txt", FOR_SITE)]
-)
+@pytest.mark.parametrize(("lock", "required"), [("pinned.txt", REQUIRED), ("site.txt", FOR_SITE)])
 def test_a_lock_file_satisfies_the_project(lock, required):
     assert "://" not in (ROOT / "requirements" / lock).read_text()
     pinned = versions(lock)
     for each in required:
         assert pinned.get(canonicalize_name(each.name), "0") in each.specifier, f"{each}: run `make lock`"
-
-
-def test_the_lowest_versions_are_the_bounds():
-    lowest = versions("lowest.txt")
-    for each in REQUIRED:
-        [bound] = [bound for bound in each.specifier if bound.operator != "<"]
-        assert lowest[canonicalize_name(each.name)] == Version(bound.version), each
 
 
 def test_without_venv_one_sentence_says_what_to_install(tmp_path):
@@ -78,4 +69,4 @@ def test_only_our_own_variable_turns_a_skip_into_a_failure(tmp_path, variable, c
 def test_make_and_the_guide_name_every_bed():
     of_make = re.search(r"^BEDS := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)[1].split()
     section = (ROOT / "CONTRIBUTING.md").read_text().partition("## Test beds")[2].partition("\n## ")[0]
-    assert of_make == re.findall(r"^\| `([\w-]+)` ", section, re.MULTILINE) == sorted([*BEDS, "pythons"])
+    assert of_make == re.findall(r"^\| `([\w-]+)` ", section, re.MULTILINE) == sorted(BEDS)

@@ -11,8 +11,8 @@ import pytest
 
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
-from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_py import install
 from quorumquake.cluster.tikv.clients.client_rust.build import find_cargo
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.support.beds import require_bed
@@ -62,8 +62,8 @@ def need_rust() -> str:
 
 
 def need_tikv_client() -> None:
-    if tikv_client.client_version() != tikv_client.PINNED:
-        missing("tikv-client: use Python 3.11 on x86-64, for which it has wheels")
+    if not install.is_available():
+        missing("tikv-client: put a python3.11 for x86-64 on the PATH")
 
 
 def pytest_runtest_setup(item):

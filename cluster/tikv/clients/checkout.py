@@ -109,5 +109,5 @@ def _git_state(manifest: Path) -> tuple[str, bool]:
         git("ls-files", "--error-unmatch", manifest.name)  # an unpacked archive may lie in an unrelated repository
         changes = git("status", "--porcelain", "--untracked-files=normal", ".")
         return git("rev-parse", "HEAD").decode().strip(), bool(changes)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "", False

@@ -14,10 +14,11 @@ from typing import Final, NamedTuple, Protocol
 from quorumquake.cluster.api import COLLECT_GARBAGE, READ_REPLICAS, Capability, Store
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.checkout import read_checkout
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
+from quorumquake.cluster.tikv.clients.client_py import install
+from quorumquake.cluster.tikv.clients.client_py.store import TikvStore
 from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.cluster.tikv.clients.driver.process import ask_hello
 from quorumquake.cluster.tikv.clients.tap.store import WatchedGoStores, WatchedStores
@@ -54,7 +55,7 @@ def choose_library() -> LibraryChoice:
     if build.is_available():
         return LibraryChoice(CLIENT_GO)
     reason = f"client-go needs Go {build.needed_go()} or newer"
-    if tikv_client.client_version() == tikv_client.PINNED:
+    if install.is_available():
         return LibraryChoice(DEFAULT, reason)
     raise EnvironmentFailure(
         f"there is no client library for a real cluster, and {reason}: {install_hint(extra='go')}, or install "
@@ -132,7 +133,7 @@ def store_opener(
     require_access(library, access)
     if library == CLIENT_GO:
         return GoStores(addresses, txn_timeout_s, routes, access, trace_options=[f"-trace={trace}"]).open
-    return partial(tikv_client.TikvStore, addresses)
+    return partial(TikvStore, addresses)
 
 
 class Openers(NamedTuple):
@@ -185,12 +186,14 @@ def require_access(library: Library, access: Access) -> None:
 
 
 def prepare_library(library: str, say: Callable[[str], object]) -> None:
-    """Build client-go if it is needed, so that the first operation need not wait for it.
+    """Build client-go or download tikv-client if it is needed, so that the first operation need not wait for it.
 
     Raises:
-        EnvironmentFailure: it cannot be built.
+        EnvironmentFailure: that fails.
     """
-    if library != DEFAULT:
+    if library == DEFAULT:
+        install.install_library(say)
+    else:
         build.build_program(say)
 
 
@@ -213,7 +216,7 @@ def describe_library(library: Library) -> str:
     """Return name and version."""
     if isinstance(library, LibraryFacts):
         return library.title
-    version = build.client_version() if library == CLIENT_GO else tikv_client.client_version()
+    version = build.client_version() if library == CLIENT_GO else install.VERSION
     return f"{library} {version}".strip()
 
 

@@ -206,7 +206,7 @@ class PdApi:
                 own = await self._ask("GET", f"/gc/safepoint/{keyspace.get('id', 0)}", version=2)
                 found.append(own["safe_point"])
             return max(map(int, found))
-        except (PdError, LookupError, TypeError, ValueError, AttributeError):
+        except PdError, LookupError, TypeError, ValueError, AttributeError:
             return None
 
     async def leader(self) -> str | None:
@@ -224,7 +224,7 @@ class PdApi:
         alone = {"PD-Allow-follower-handle": "true"}
         try:
             return (await self._client.get(self.access.url(address, "/pd/api/v1/ping"), headers=alone)).is_success
-        except (httpx.HTTPError, ssl.SSLError):
+        except httpx.HTTPError, ssl.SSLError:
             return False
 
     async def has_loaded_regions(self, address: str) -> bool:

@@ -38,7 +38,7 @@ async def fetch_page(client: httpx.AsyncClient, url: str, limit_s: float, *, may
                 content += part
                 if len(content) > PAGE_BYTES:
                     return None
-    except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TimeoutError):
+    except httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TimeoutError:
         return None
     return bytes(content)
 

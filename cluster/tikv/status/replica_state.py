@@ -33,7 +33,7 @@ async def read_replica_state(
         return Answer("refused" if answer.is_server_error else "unsupported", text)
     try:
         return _state_of(answer.json(), name_of)
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return Answer("unsupported", "the status port answers in an unknown format")
 
 

@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-import platform
-import sys
 from collections.abc import Iterator
 from typing import Final
 
 from quorumquake.harness.cli.doctor.diagnosis import Diagnosis
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.system.install_hint import install_hint
 
 
 def _tikv_client() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.tikv.clients.tikv_client import PINNED, client_version  # noqa: PLC0415
+    from quorumquake.cluster.tikv.clients.client_py import install  # noqa: PLC0415
 
-    version = client_version()
-    remedy = install_hint(f"tikv-client=={PINNED}")
-    if version == PINNED:
-        yield Diagnosis("tikv-client", "ok", f"{version}: --client tikv-client can be used, without TLS and keyspaces")
-    elif version:
-        yield Diagnosis("tikv-client", "missing", f"{version} is not supported; {remedy}")
-    elif sys.version_info[:2] == (3, 11) and platform.machine() in ("x86_64", "AMD64"):
-        yield Diagnosis("tikv-client", "missing", f"not installed; for --client tikv-client, {remedy}")
-    else:
-        yield Diagnosis("tikv-client", "missing", "not available for this Python: it needs CPython 3.11 on x86_64")
+    try:
+        python = install.find_python()
+    except EnvironmentFailure as failure:
+        yield Diagnosis("tikv-client", "missing", str(failure))
+        return
+    how = "" if install.library_folder().exists() else "; pip will download it for the first run"
+    yield Diagnosis("tikv-client", "ok", f"{install.VERSION}: {python} runs it, without TLS and keyspaces{how}")
 
 
 def _client_go() -> Iterator[Diagnosis]:

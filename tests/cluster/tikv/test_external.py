@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.metadata
 import inspect
 import socket
 import subprocess
@@ -15,11 +14,8 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.api import ASPECTS, INJECTIONS, KILL_CLIENT, Cluster, Faults, Store
-from quorumquake.cluster.tikv.access_check import probe
-from quorumquake.cluster.tikv.clients import tikv_client as tikv_wheel
-from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
 from quorumquake.cluster.tikv.external import REASON, ExternalCluster
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from tests.support.ports import free_port
 
 
@@ -36,13 +32,12 @@ def dead_port() -> int:
 
 
 def run_bank(url: str, folder: Path) -> list[str]:
-    """Run the bank; return the exit code and whether it imported tikv_client, then its messages."""
+    """Run the bank; return the exit code, then its messages."""
     options = ["--cluster", url, "--out", str(folder)]
     program = f"""
-        import sys
         from quorumquake.harness.cli import guarded, invoke
         code = guarded(lambda: invoke(["run", "bank", "--client", "tikv-client", *{options!r}]))
-        print(code, "tikv_client" in sys.modules)
+        print(code)
     """
     done = subprocess.run(
         [sys.executable, "-c", textwrap.dedent(program)], capture_output=True, text=True, check=True, timeout=300
@@ -55,7 +50,7 @@ def run_bank(url: str, folder: Path) -> list[str]:
 @pytest.mark.tikv_client
 def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, tmp_path):
     ended, *said = run_bank(f"pd://127.0.0.1:{dead_port}", tmp_path)
-    assert ended == f"{ExitCode.ENVIRONMENT} False"
+    assert ended == f"{ExitCode.ENVIRONMENT}"
     assert len(said) == 1
     assert said[0].startswith(f"quorumquake: no PD answers at 127.0.0.1:{dead_port} ")
     assert ".rs" not in said[0]
@@ -66,33 +61,8 @@ def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, t
 @pytest.mark.tikv_client
 def test_a_frozen_pd_causes_a_timeout(silent_port, tmp_path):
     ended, *said = run_bank(f"pd://127.0.0.1:{silent_port}", tmp_path)  # the client itself would wait forever
-    assert ended == f"{ExitCode.ENVIRONMENT} False"
+    assert ended == f"{ExitCode.ENVIRONMENT}"
     assert f"127.0.0.1:{silent_port} (no response within 8 s)" in said[0]
-
-
-def test_a_missing_client_library_gives_one_message(monkeypatch):
-    monkeypatch.setitem(sys.modules, "tikv_client", None)
-    monkeypatch.setattr(importlib.metadata, "version", lambda _name: "0.0.4")
-    with pytest.raises(EnvironmentFailure, match=r"CPython 3\.11 on x86-64") as raised:
-        asyncio.run(probe(TikvStore(["127.0.0.1:1"]), ["127.0.0.1:1"]))
-    assert "\n" not in str(raised.value)
-
-
-def test_another_version_of_the_client_library_is_refused(monkeypatch):
-    monkeypatch.setattr(importlib.metadata, "version", lambda _name: "0.0.5")
-    monkeypatch.setattr(tikv_wheel, "importlib", _Importer)
-    with pytest.raises(EnvironmentFailure, match=r"0\.0\.5 is installed"):
-        tikv_wheel.load_extension()
-
-
-class _Importer:
-    """Replaces importlib, so that the tests' own process does not load the extension."""
-
-    metadata = importlib.metadata
-
-    @staticmethod
-    def import_module(name: str) -> str:
-        return name
 
 
 def test_all_faults_but_killing_clients_are_refused_with_the_reason():

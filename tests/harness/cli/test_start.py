@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-HEAVY = {"asyncio", "docker", "httpx", "jinja2", "matplotlib", "networkx", "pandas", "scipy", "tikv_client"}
+HEAVY = {"asyncio", "docker", "httpx", "jinja2", "matplotlib", "networkx", "pandas", "scipy"}
 HISTORIES = {
     "register": ("write", 1),
     "list-append": ("txn", [["append", 0, 1]]),
@@ -65,4 +65,4 @@ def test_a_run_without_figures_and_its_check_import_only_what_they_need(tmp_path
     found = imported_by("check", str(tmp_path / "latest"))
     assert "quorumquake.harness.features.catalogue" in found
     rooms = ("sim", "tikv", "linux", "sql.cluster", "sql.store", "hosts.cluster", "hosts.docker", "http")
-    assert not found & {"docker", "tikv_client", *(f"quorumquake.cluster.{room}" for room in rooms)}
+    assert not found & {"docker", *(f"quorumquake.cluster.{room}" for room in rooms)}

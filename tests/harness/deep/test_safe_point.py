@@ -108,8 +108,8 @@ def test_a_workload_cannot_read_a_snapshot_that_may_be_collected(monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.tikv_client
 def test_the_bounds_of_each_operation_reach_its_client_process():
-    pytest.importorskip("tikv_client")
     oldest = {0: 10, 1: 20}
 
     async def main():

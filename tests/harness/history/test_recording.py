@@ -277,7 +277,7 @@ def test_a_folder_that_does_not_exist_is_an_error(tmp_path):
 
 
 def test_recording_loads_no_heavy_library():
-    heavy = ["docker", "matplotlib", "networkx", "pandas", "scipy", "tikv_client"]
+    heavy = ["docker", "matplotlib", "networkx", "pandas", "scipy"]
     code = f"import sys, quorumquake; quorumquake.record; print([name for name in {heavy} if name in sys.modules])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
     assert done.stdout.strip() == "[]"

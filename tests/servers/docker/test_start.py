@@ -20,8 +20,8 @@ from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.hosts.docker import locality
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.tikv.access_check import probe
-from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
+from quorumquake.cluster.tikv.clients.client_py import install
 from quorumquake.cluster.tikv.pd import readiness
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv.setup.layout import config_of
@@ -39,11 +39,10 @@ TINY = ("--pd", "1", "--kv", "1", "--subnet", SUBNET)
 SHORT = ("--nemesis", "none", "--time-limit", "2", "--rate", "40", "--concurrency", "4")
 GIB = 1 << 30
 CONNECT = """
-import asyncio, os, sys, quorumquake
+import asyncio, sys, quorumquake
 async def main(url, *clients):
     for client in clients:
         await quorumquake.connect(url, client).current_timestamp()
-    os._exit(0)  # a thread of tikv-client can crash an interpreter that ends in order
 asyncio.run(main(*sys.argv[1:]))
 """
 
@@ -79,7 +78,7 @@ def test_clients_do_not_use_the_proxy_of_the_shell(shell, use_refusing_proxy):
     url = f"pd://{SUBNET.replace('0/24', '2')}:2379"
     done = shell.run_with_retries("run", "bank", "--cluster", url, *SHORT)
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
-    clients = ["client-go", *["tikv-client"] * (tikv_client.client_version() == tikv_client.PINNED)]
+    clients = ["client-go", *["tikv-client"] * install.is_available()]
     subprocess.run([sys.executable, "-c", CONNECT, url, *clients], cwd=ROOT, check=True, timeout=120)
 
 

@@ -4,11 +4,11 @@ import asyncio
 import json
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
 
+from quorumquake.cluster.tikv.clients.client_py import install
 from quorumquake.cluster.tikv.clients.client_rust.build import build_program
 from quorumquake.harness.test_driver.dialogue import ContractTest
 from quorumquake.harness.test_driver.raw_calls import RAW_CALLS
@@ -80,5 +80,7 @@ def test_client_rust_reports_the_start_ts_if_a_request_times_out_before_its_turn
 
 
 @pytest.mark.tikv_client
-def test_the_example_keeps_the_contract(cluster):
-    assert passed_tests(cluster, "--driver", shlex.join([sys.executable, str(EXAMPLE)])) >= {"conflict", "scan"}
+def test_the_example_keeps_the_contract(cluster, tmp_path):
+    install.install_packages(tmp_path, f"tikv-client=={install.VERSION}", "msgspec")
+    command = ["env", f"PYTHONPATH={tmp_path}", install.find_python(), str(EXAMPLE)]
+    assert passed_tests(cluster, "--driver", shlex.join(command)) >= {"conflict", "scan"}

@@ -15,7 +15,7 @@ import pytest
 from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.clients.client_go.mvcc import RecordsQuery, WantedKey, read_records
-from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
+from quorumquake.cluster.tikv.clients.client_py.store import TikvStore
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.op import find_lock
 

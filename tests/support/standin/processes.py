@@ -150,7 +150,7 @@ def in_process(
 ) -> Any:
     """Run ``work(cluster)`` in a process of its own and return its result, which pickles; and ``meanwhile()`` here.
 
-    Fork and ``os._exit``, as everything with tikv-client must end: the extension never gets into pytest itself.
+    The process of tikv-client ends with it, and leaves its locks as a dead client does.
     """
     source, sink = os.pipe()
     child = os.fork()

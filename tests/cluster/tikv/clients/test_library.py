@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv.clients import library, tikv_client
+from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_py import install
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.run.plan import make_spec, used_client
@@ -24,20 +25,20 @@ def _client_library():
 def machine(tmp_path, monkeypatch):
     """Say what there is: the program of client-go, a Go, tikv-client."""
 
-    def has(*, program=False, go="", tikv=""):
+    def has(*, program=False, go="", tikv=False):
         monkeypatch.setattr(build, "built_program", lambda: tmp_path / "program")
         if program:
             (tmp_path / "program").touch()
         monkeypatch.setattr(go_program, "_go_commands", lambda: ["go"] if go else [])
         monkeypatch.setattr(go_program, "_version_of", lambda _: go)
-        monkeypatch.setattr(tikv_client, "client_version", lambda: tikv)
+        monkeypatch.setattr(install, "is_available", lambda: tikv)
         library.choose_library.cache_clear()
 
     yield has
     library.choose_library.cache_clear()
 
 
-@pytest.mark.parametrize("found", [{"program": True}, {"go": "1.99.0"}, {"go": "1.99.0", "tikv": "0.0.4"}])
+@pytest.mark.parametrize("found", [{"program": True}, {"go": "1.99.0"}, {"go": "1.99.0", "tikv": True}])
 def test_client_go_is_chosen_if_it_is_there_or_can_be_built(machine, found):
     machine(**found)
     spec = make_spec("append", cluster=CLUSTER)
@@ -47,7 +48,7 @@ def test_client_go_is_chosen_if_it_is_there_or_can_be_built(machine, found):
 
 @pytest.mark.parametrize("go", ["", "1.21.3"])
 def test_otherwise_tikv_client_is_chosen_and_the_reason_given(machine, go):
-    machine(go=go, tikv="0.0.4")
+    machine(go=go, tikv=True)
     spec = make_spec("append", cluster=CLUSTER)
     assert spec.client == "tikv-client"
     assert used_client(spec) == f" with tikv-client 0.0.4 (client-go needs Go {build.needed_go()} or newer)"
@@ -64,7 +65,7 @@ def test_without_a_client_library_one_sentence_says_what_to_install(machine):
 
 @pytest.mark.parametrize("client", ["client-go", "tikv-client"])
 def test_a_given_client_is_used(machine, client):
-    machine(program=True, tikv="0.0.4")
+    machine(program=True, tikv=True)
     spec = make_spec("append", cluster=CLUSTER, client=client)
     assert (spec.client, spec.client_reason) == (client, "")
     assert f"--client {client}" in spec.command_line()

@@ -16,7 +16,7 @@ from quorumquake.cluster.api.errors import (
     Undetermined,
     WriteConflict,
 )
-from quorumquake.cluster.tikv.clients.tikv_client import (
+from quorumquake.cluster.tikv.clients.client_py.errors import (
     connection_is_lost,
     error_before_commit,
     error_of_commit,

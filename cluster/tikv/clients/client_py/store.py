@@ -1,7 +1,6 @@
 """The client library tikv-client 0.0.4 from PyPI, behind ``Store``, ``Txn`` and ``Snapshot`` of ``cluster.api``.
 
-This module uses the extension below the package's Python wrapper, because only the extension returns commit timestamps
-and accepts a timeout. It works around these defects:
+This module works around these defects:
 
 - The client retries for a long time, and can hang forever if the process of PD is frozen. Every call has a timeout.
 - After an error inside a transaction, the client would still commit the rest. The first error ends a transaction here,
@@ -19,158 +18,29 @@ reading committed transactions back at their commit_ts.
 from __future__ import annotations
 
 import asyncio
-import importlib
-import importlib.metadata
-import platform
-import re
-import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource
 from quorumquake.cluster.api.errors import (
     Aborted,
-    KeyExists,
-    LockTimeout,
-    LostValue,
-    RolledBack,
     StoreError,
     UnavailableBeforeCommit,
     Undetermined,
-    WriteConflict,
 )
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.op import lock_held
+from quorumquake.cluster.tikv.clients.client_py.errors import connection_is_lost, error_before_commit, error_of_commit
+from quorumquake.cluster.tikv.clients.client_py.remote import transaction_client
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.system.aio import shield
-from quorumquake.harness.system.install_hint import install_hint
 
 T = TypeVar("T")
 
-PINNED: Final = "0.0.4"  # the meaning of error messages is known for this version only
-REQUIREMENT: Final = f"tikv-client=={PINNED}"
 RPC_TIMEOUT_S: Final = 2.0  # for each request inside the client, which retries
 CONNECT_TIMEOUT_S: Final = 8.0
 CALL_TIMEOUT_S: Final = 8.0  # less than the harness gives an operation (20 s), so that the error has a name
 # TiKV lets a pessimistic transaction wait for a lock for 1 s, and the client tries 11 times: it gives up after 12.6 s.
 LOCK_TIMEOUT_S: Final = 15.0
 ROLLBACK_TIMEOUT_S: Final = 3.0
-
-
-# Loading the extension.
-
-
-def load_extension() -> Any:
-    """Import and return the extension module.
-
-    Raises:
-        EnvironmentFailure: it is not installed, has another version, or does not fit this Python or machine.
-    """
-    try:
-        installed = importlib.metadata.version("tikv-client")
-        extension = importlib.import_module("tikv_client.tikv_client")
-    except (importlib.metadata.PackageNotFoundError, ImportError) as error:
-        raise EnvironmentFailure(_missing(error)) from None
-    if installed != PINNED:
-        remedy = install_hint(REQUIREMENT)
-        raise EnvironmentFailure(f"tikv-client {installed} is installed, but quorumquake needs {PINNED}: {remedy}")
-    return extension
-
-
-def client_version() -> str:
-    """Return the installed version of tikv-client, or an empty string."""
-    try:
-        return importlib.metadata.version("tikv-client")
-    except importlib.metadata.PackageNotFoundError:
-        return ""
-
-
-def _missing(error: Exception) -> str:
-    here = f"{platform.python_implementation()} {platform.python_version()} on {sys.platform} {platform.machine()}"
-    if sys.version_info[:2] == (3, 11) and platform.machine() in {"x86_64", "AMD64"}:
-        remedy = install_hint(REQUIREMENT)
-    else:
-        remedy = "use CPython 3.11 on x86-64, or the simulated cluster (--cluster sim)"
-    reason = " ".join(str(error).split())
-    return (
-        f"a real cluster needs tikv-client {PINNED}, which exists only for CPython 3.11 on x86-64. "
-        f"This is {here}, and the import failed ({reason}): {remedy}"
-    )
-
-
-# What an error message proves about a transaction.
-#
-# All errors of the client are bare ``Exception`` objects with a text. Before ``commit`` is called, nothing can have
-# been committed. An error of ``commit`` is undetermined, except for the messages below. The arguments refer to the
-# source of client-rust at b12f95e.
-#
-# ``commit`` prewrites all keys. If all prewrites succeed, it takes the commit_ts, commits the primary, returns, and
-# commits the other keys in the background. Async commit and one-phase commit are off. So a message that only a prewrite
-# can cause proves that the commit of the primary was never sent. Then no other client can commit it either:
-# clients that meet its locks ask the primary. (If a server ever sent such a message in response to a commit, the
-# checker would report G1a: a read of a failed write.)
-
-_CONFLICT: Final = "conflict: Some(WriteConflict"
-_EXISTS: Final = "already_exist: Some(AlreadyExist"
-_UNRESOLVED: Final = "Failed to resolve lock"
-_PREWRITE_ERRORS: Final = "Multiple key errors: ["  # errors of a commit begin with "Multiple errors: ["
-_ROLLED_BACK: Final = ("TxnLockNotFound", "txn_not_found: Some", "PessimisticLockNotFound")
-_CONNECTION_LOST: Final = re.compile(
-    r"TimestampRequest channel is closed|rust future panicked|Leader of region \d+ is not found"
-)
-_LOCK: Final = re.compile(r"LockInfo \{ primary_lock: \[[\d, ]*\], lock_version: (\d+), key: \[([\d, ]*)\]")
-_LOCATION: Final = re.compile(r"\[/[^\]]*\.rs:\d+\]: ")  # a path of the build machine: "[/root/…/cluster.rs:189]: "
-_EMPTY_FIELD: Final = re.compile(r"\b\w+: (?:None|\"\"|\[\])(?:, | )")  # "locked: None, "
-_MAX_LENGTH: Final = 200
-
-
-def error_before_commit(text: str) -> StoreError:
-    """Convert the error text of a call before ``commit`` to an exception that means "certainly not committed"."""
-    message = shorten(text)
-    if "DefaultNotFound" in text:
-        return LostValue(message)
-    if _CONFLICT in text:
-        return WriteConflict(message)
-    if _EXISTS in text or "Duplicate key insertion" in text:
-        return KeyExists(message)
-    if _UNRESOLVED in text or "ResolveLockError" in text:
-        lock = _LOCK.search(text)
-        return LockTimeout(lock_held(int(lock[1]), _bytes_in(lock[2])) if lock else message)
-    if any(sign in text for sign in _ROLLED_BACK):
-        return RolledBack(message)
-    return Aborted(message) if "deadlock: Some" in text else UnavailableBeforeCommit(message)
-
-
-def _bytes_in(numbers: str) -> bytes:
-    return bytes(int(number) & 0xFF for number in numbers.split(",") if number.strip())
-
-
-def error_of_commit(text: str) -> StoreError:
-    """Return the error of ``commit``: ``Aborted`` if the text proves it, otherwise ``Undetermined``."""
-    message = shorten(text)
-    if text.startswith(_PREWRITE_ERRORS) and _CONFLICT in text:
-        return WriteConflict(message)
-    if text.startswith(_PREWRITE_ERRORS) and _EXISTS in text:
-        return KeyExists(message)
-    # Only a prewrite meets locks of other transactions. Another text may contain these words, so compare all of it.
-    if text == _UNRESOLVED:
-        return LockTimeout(message)
-    return Undetermined(message)
-
-
-def connection_is_lost(text: str) -> bool:
-    """Return whether the connection that raised this error must be replaced.
-
-    Its stream of timestamps has ended: the client panics when it reconnects (src/pd/cluster.rs), and in every later
-    call. Or PD had a new leader that knew a region but not the region's leader: the client caches this answer, and all
-    later requests to the region fail.
-    """
-    return _CONNECTION_LOST.search(text) is not None
-
-
-def shorten(text: str) -> str:
-    """Return the text as one line of at most 200 characters, without empty fields and paths of the build machine."""
-    line = " ".join(_EMPTY_FIELD.sub("", _LOCATION.sub("", text)).split())
-    return line if len(line) <= _MAX_LENGTH else line[: _MAX_LENGTH - 1] + "…"
 
 
 class TikvStore:
@@ -181,7 +51,7 @@ class TikvStore:
         before_commit: called right before a commit is sent.
 
     Its methods raise ``UnavailableBeforeCommit`` if the cluster does not answer, and ``EnvironmentFailure`` if
-    tikv-client cannot be imported.
+    tikv-client cannot be installed.
     """
 
     def __init__(self, addresses: Sequence[str], before_commit: Callable[[], None] = lambda: None) -> None:
@@ -196,8 +66,7 @@ class TikvStore:
         """Return the client's own connection object; connect first if necessary."""
         async with self._connecting:
             if self._connection is None:
-                extension = load_extension()
-                connecting = extension.TransactionClient.connect(self.pd_addresses, RPC_TIMEOUT_S)
+                connecting = transaction_client().connect(self.pd_addresses, RPC_TIMEOUT_S)
                 self._connection = await self.call(connecting, CONNECT_TIMEOUT_S)
             return self._connection
 
@@ -223,7 +92,7 @@ class TikvStore:
         if read_from != "leader":
             raise UsageError(f"tikv-client cannot read from a {read_from}: use client-go")
         connection = self._connection or await self.connect()
-        return TikvSnapshot(self, connection.snapshot(ts, False), ts)
+        return TikvSnapshot(self, await self.call(connection.snapshot(ts, False)), ts)
 
     async def current_timestamp(self) -> int:
         """Get a new timestamp from the TSO."""
@@ -269,7 +138,7 @@ class TikvStore:
             if not has_expired or (task is not None and task.cancelling()):
                 raise
             raise UnavailableBeforeCommit(f"no response within {timeout_s:g} s") from None
-        except Exception as error:  # noqa: BLE001  (the client raises only bare exceptions)
+        except RuntimeError as error:
             failure = error_before_commit(str(error))
             if connection_is_lost(str(failure)):
                 self._connection = None  # active transactions keep it until they have ended
@@ -390,7 +259,7 @@ class TikvTxn(_TikvReads):
             return commit_ts  # noqa: TRY300 (an else branch would be far from the call)
         except TimeoutError:
             outcome: StoreError = Undetermined(f"no response to commit within {CALL_TIMEOUT_S:g} s")
-        except Exception as error:  # noqa: BLE001  (the client raises only bare exceptions)
+        except RuntimeError as error:
             outcome = error_of_commit(str(error))
         if outcome.definite:
             self._rolling_back = self._store.roll_back(inner)
