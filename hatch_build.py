@@ -4,8 +4,6 @@ Go builds it for every platform on any machine. Without the variable, the wheel 
 quorumquake builds the program at the first use of client-go.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

@@ -7,8 +7,6 @@ Goal: 1,000,000 transactions (2,000,000 entries) in at most 8 s of CPU and 1.5 G
 accounts, 30 % reads of all, 1 % of unknown outcome.
 """
 
-from __future__ import annotations
-
 import random
 import resource
 import subprocess

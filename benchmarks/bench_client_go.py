@@ -10,8 +10,6 @@ The bare loop (bare_append/main.go) makes the same calls in the same shares, wit
 The stand-in (tests/support/standin) says nothing about TiKV, and leaves the clients another share of the machine.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -9,8 +9,6 @@ It reads /proc twice a second while the history grows. The harness is this run's
 that they have waited for. A server that a fault kills loses up to half a second.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -5,8 +5,6 @@
 Twelve clients each read two keys of their own, write them, and commit. The keys stay below qq/bench-driver/.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

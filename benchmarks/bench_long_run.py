@@ -8,8 +8,6 @@ Memory is the sum of the resident sizes of all processes of the command, sampled
 The first epoch of the generated run is a history of ``bench_check.py``; the later ones are copies of a shorter one.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import shutil

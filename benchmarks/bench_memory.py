@@ -7,8 +7,6 @@ figures leave out the peak of the same check on 200 operations. Goal: for a chec
 within a third of the peak.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import random

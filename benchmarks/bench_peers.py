@@ -9,8 +9,6 @@ PATH. Porcupine gets the JSON lines, if Go can build ``benchmarks/porcupine``. O
 compare them only within one run of this script.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -7,8 +7,6 @@ at most twice as much, all below 1 GB. Of the registers, 100 of them, 32 clients
 a transaction has 1 to 5 micro-operations, and each key gets 32 writes.
 """
 
-from __future__ import annotations
-
 import random
 import resource
 import subprocess

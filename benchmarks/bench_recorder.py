@@ -5,8 +5,6 @@
 The targets: 100,000 operations recorded a second; 1,000,000 transactions read from a run folder in 2.5 s of CPU.
 """
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys

@@ -6,8 +6,6 @@ The relay's recorder gets the messages of so many seconds, which ``deepSecond`` 
 All its work counts, up to the file. The relay's forwarding does not.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 

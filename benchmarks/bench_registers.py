@@ -8,8 +8,6 @@ One write in a hundred has an unknown outcome. ``--stale`` plants one stale read
 values from five; then the benchmark fails if the search does not end within a minute.
 """
 
-from __future__ import annotations
-
 import random
 import resource
 import subprocess

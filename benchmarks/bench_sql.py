@@ -6,8 +6,6 @@ By default it starts PostgreSQL and MariaDB, as the tests do. Twelve clients wor
 bare loop sends the same statements with values of the same size, but decodes and records nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

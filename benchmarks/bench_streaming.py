@@ -8,8 +8,6 @@ one moment between its two entries. The CPU of the generator alone is measured f
 check needs the whole history in memory, so it confirms a history of at most 100,000 operations by the same generator.
 """
 
-from __future__ import annotations
-
 import random
 import resource
 import subprocess

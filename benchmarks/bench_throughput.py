@@ -17,8 +17,6 @@ the bare loops do not.
 The stand-in (tests/support/standin) says nothing about TiKV, and leaves the clients another share of the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

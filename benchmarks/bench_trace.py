@@ -6,8 +6,6 @@ Two drivers, one with the trace, take turns at the transactions of bench_driver.
 Docker by default. Neither the servers nor the rest of the harness count, so the share of a whole operation is lower.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

@@ -10,8 +10,6 @@ retired after 32 writes. With ``--invalid`` the very first transaction has read 
 whole history is one component (default: 100000 transactions, goal: an explanation within 60 s).
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import resource

@@ -7,8 +7,6 @@ It measures the idle cluster three times: unwatched, watched as in every run, an
 payments without faults gives the CPU to compare with. The servers must be processes of this machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

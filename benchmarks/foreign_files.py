@@ -1,7 +1,5 @@
 """Writes a history of JSON lines again as other tools would: as Jepsen's ``history.txt``, and as CSV."""
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Writes the files that ``bench_peers.py`` measures. A file that is already there is used again."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Iterator

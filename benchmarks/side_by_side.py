@@ -5,8 +5,6 @@ the benchmark, called with ``--NAME URL FOLDER``. It prints a line when it begin
 end: those that succeeded, and all.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import statistics

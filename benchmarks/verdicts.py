@@ -1,7 +1,5 @@
 """Confirms that a benchmark's history has the verdict that it should have. Otherwise its figures mean nothing."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Sequence

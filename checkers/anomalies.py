@@ -4,8 +4,6 @@ A new anomaly needs an entry here and nowhere else: reports, ``quorumquake list 
 ``docs/reference/anomalies.md`` are made from this table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

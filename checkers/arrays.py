@@ -1,7 +1,5 @@
 """Vectorised helpers for flat numpy arrays, and the clients' operations of a history as such arrays."""
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 import numpy as np

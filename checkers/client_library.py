@@ -1,7 +1,5 @@
 """Finds the defects of client libraries, and decides whether the library or TiKV is to blame for an anomaly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The ledger of the clients' commits, against which the change feed and the backups are judged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """Withdraws the anomalies that rest on time if the machine was crowded. All others count on any machine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

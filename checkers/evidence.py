@@ -3,8 +3,6 @@
 A checker counts all anomalies and explains the first ones. If it crashes, its verdict is unknown; the others still run.
 """
 
-from __future__ import annotations
-
 import time
 import traceback
 from collections import Counter

@@ -10,8 +10,6 @@ is unknown if they differ. In a history that writes each value of a key once, re
 that key are anomalies, and raise no such doubt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -172,7 +170,7 @@ class _Evidence:
         at = places_in(writes.slot[order[groups]], reads.slot)
 
         def earliest(begun: Integers) -> Longs:
-            return np.append(np.minimum.reduceat(begun[order].astype(np.int64), groups), NEVER)[at]
+            return np.append(np.minimum.reduceat(begun[order].astype(np.int64), groups), [NEVER])[at]
 
         self._is_reused = len(groups) < len(order)  # the clients write the same values to a key several times
         self._written = np.full(observed.keys, NEVER)  # when the first write to each key completed

@@ -1,7 +1,5 @@
 """Checkers that consist of one function: it yields what contradicts the promise of a workload."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 

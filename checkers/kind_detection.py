@@ -1,7 +1,5 @@
 """Detects the kind of a history from its operations."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import islice
 from typing import Any, Final

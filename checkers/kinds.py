@@ -3,8 +3,6 @@
 A kind lets a history be checked without the workload that made it: one of this harness, of Jepsen, or a plain log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pkgutil import resolve_name
 from typing import Final

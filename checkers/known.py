@@ -5,8 +5,6 @@ compared: a checker counts all, but explains only the first ones. Then ``Verdict
 them. It is unknown if the checker may have missed other anomalies because of them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 

@@ -4,13 +4,11 @@ The functions that put a key or a timestamp into a sentence are far from the cod
 value through a function of this module, which returns it unchanged: ``f"key {mention_key(key)}"``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from numbers import Integral
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.harness.core.facts import Facts
 
@@ -18,8 +16,6 @@ _MOST: Final = 64  # mentions in one explanation
 _LONGEST_KEY: Final = 200  # characters; the history of another tool can have any key
 
 _mentioned: ContextVar[list[Facts] | None] = ContextVar("mentioned", default=None)
-
-T = TypeVar("T")
 
 
 @contextmanager
@@ -40,13 +36,13 @@ def mention(facts: Facts) -> None:
         mentioned.append(facts)
 
 
-def mention_key(key: T) -> T:
+def mention_key[T](key: T) -> T:
     """Mention a key or an account of the history."""
     mention(naming(key))
     return key
 
 
-def mention_ts(ts: T) -> T:
+def mention_ts[T](ts: T) -> T:
     """Mention a timestamp."""
     mention(naming(at=[ts]))
     return ts

@@ -7,8 +7,6 @@ be old, so serializability implies it. The relations between models follow Crook
 Vukolić (*Consistency in non-transactional distributed storage systems*, 2016), and Elle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 

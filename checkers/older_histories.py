@@ -3,8 +3,6 @@
 ``docs/compatibility.md`` lists the versions. The files of all three have the same version number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER, READ_LATER

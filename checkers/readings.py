@@ -1,7 +1,5 @@
 """Merges the verdicts on two readings of one history: only what they agree on is known."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Most workloads note in ``ext`` which version of each key a transaction read, at 
 (``workloads.parts.client``). A version has the unique name of its writer. The records of the bank name it themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 

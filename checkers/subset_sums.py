@@ -4,8 +4,6 @@ The question is NP-hard, so a search has a limit. It counts steps, not seconds: 
 machine.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Each completion then has an invocation right before it, so the checkers see more
 may have been. What they find by this order alone proves nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Run it in its folder with `quorumquake run tickets:Tickets`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import quorumquake as qq

@@ -5,14 +5,12 @@ The plan, the run, each client process and each check make their own objects. So
 run only from its history and its folder.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, Protocol
 
 from quorumquake.cluster.api import Cluster, Store
 from quorumquake.cluster.api.store import CollectsGarbage
@@ -40,7 +38,6 @@ if TYPE_CHECKING:  # a client process needs none of these
 Observer = Callable[[Op], None]
 NemesisOps = Mapping[str, Callable[[Op], Awaitable[Op]]]
 BackgroundTask = Coroutine[Any, Any, None]
-E = TypeVar("E")
 
 Phase = Literal[
     "load",  # the operations that the workload draws
@@ -166,7 +163,7 @@ class Run:
             ts = feature.limit_safe_point(ts)
         return ts
 
-    def writer(self, record: Record[E]) -> Writer[E]:
+    def writer[E](self, record: Record[E]) -> Writer[E]:
         """Return a writer for a record. In a run without a folder, ``History.attachments`` will have the lines."""
         if self.folder is None:
             return Writer(self._state.attachments.setdefault(record.name, []))

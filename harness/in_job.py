@@ -1,7 +1,5 @@
 """The program of the Job that ``kubernetes.py`` starts: carries out the run, and keeps its folder to be fetched."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

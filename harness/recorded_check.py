@@ -4,8 +4,6 @@ Such a check is a feature that declares four things: its record, its verdict, wh
 sections of the report. Bug reports, ``shrink``, ``known``, ``compare`` and the searches follow from these.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any, ClassVar, NamedTuple, final
 

@@ -3,8 +3,6 @@
 A run meets another system only through the methods of ``SystemUnderTest``, and imports only the system that it tests.
 """
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Literal

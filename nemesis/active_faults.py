@@ -4,8 +4,6 @@ An effect is registered before it is injected, and removed only after it was und
 undone in the end, whatever fails or is cancelled in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Coroutine, Sequence
 from typing import Any

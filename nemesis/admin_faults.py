@@ -1,7 +1,5 @@
 """Faults that operators and PD's schedulers cause: moved leaders and replicas, and changed regions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final

@@ -4,8 +4,6 @@ A real cluster may recover more slowly than the schedule expects, so that thousa
 hours. The generator asks for the next one after every operation of a client, so it must not look at all of them.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Such a moment lasts milliseconds, so watching for it is too slow. Each fault is set first, and then orders the change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from abc import abstractmethod

@@ -3,8 +3,6 @@
 The schedule is drawn as for any cluster, and then narrowed. Leaders move, so each is checked again when it begins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

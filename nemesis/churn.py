@@ -1,7 +1,5 @@
 """Churn: regions split, move and merge all the time, so that other faults meet such changes often."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Sequence

@@ -4,8 +4,6 @@ It raises no errors. If a fault cannot be injected, the completion of its operat
 undone, it stays among the active faults, and ``heal_all`` tries again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Faults that only the clients suffer: commit deadlines, the loss of a store or of PD, and broken connections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Whether the clients have recovered from the last disruptive step of the nemesis."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.core.op import INVOKE, OK, Op

@@ -5,8 +5,6 @@ at most 2 %, if the lease is short enough for that: see ``cluster.tikv.settings.
 ``ClockStep`` and ``StaleLease`` go beyond these assumptions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import ClassVar, Final
 

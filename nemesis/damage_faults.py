@@ -3,8 +3,6 @@
 It counts as dead while the fault lasts. At the end, an empty store takes its place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar, Final
 

@@ -1,7 +1,5 @@
 """Faults of disks. None is part of ``all``: each node needs a disk of its own for them, and the harness needs root."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.config.option_types import whole_number

@@ -1,7 +1,5 @@
 """The plan of a drill: its failures in their order, and how long each lasts."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -8,8 +8,6 @@ a panic forbids the next start. Add the point to docs/reference/failpoints.md, a
 ``cluster/tikv/releases.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final, cast
 

@@ -4,8 +4,6 @@ The nemesis draws a plan for each fault before the run; ``nemesis.targets`` says
 does not say how it is undone: its effects undo themselves (``nemesis.effects``).
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final

@@ -1,7 +1,5 @@
 """Finds the nodes of a plan's targets at the moment of injection."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Checks the targets that a scenario gives, and completes them to those of a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, get_args
 

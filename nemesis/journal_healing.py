@@ -4,8 +4,6 @@ An entry is written before its fault is injected, so the fault may never have ha
 journal is brought back to its normal state, which is harmless if it was normal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import operator
 from collections.abc import Callable, Sequence

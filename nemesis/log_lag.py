@@ -1,7 +1,5 @@
 """How far the Raft log of a store is behind that of its leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Faults that replace servers: all nodes restart one after another, and a store joins and leaves again."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, cast

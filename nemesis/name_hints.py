@@ -3,8 +3,6 @@
 The most similar name is not enough: for ``all-clock`` it is ``clock``, the one fault that the user does not want.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final

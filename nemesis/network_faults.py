@@ -4,8 +4,6 @@ In a drawn partition, clients reach every server. So they can still talk to a le
 what makes such a leader dangerous. Only a scenario can name links by two sides and a direction: see ``sides.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

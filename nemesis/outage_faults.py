@@ -3,8 +3,6 @@
 ``outage_schedule.py`` plans them, and ``outage_turn.py`` keeps all other faults away from them.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final, cast

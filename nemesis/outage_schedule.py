@@ -1,7 +1,5 @@
 """Plans a run with outages. It consists of equal cycles: the other faults, a calm, the outage, and a recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

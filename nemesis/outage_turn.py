@@ -1,7 +1,5 @@
 """The time in which an outage has the cluster to itself: from the end of the other faults to its own end."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, cast

@@ -1,7 +1,5 @@
 """The faults that a user defines in a hosts file, by commands that start and stop them."""
 
-from __future__ import annotations
-
 from typing import Final, cast
 
 from quorumquake.cluster.api import Evidence, Faults

@@ -1,7 +1,5 @@
 """Faults of processes: servers that are killed, stopped or frozen, and client processes that are killed."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Raft messages that are lost or late, so that one replica lags or is cut off while its store serves the others."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple, cast

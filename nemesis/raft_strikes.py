@@ -1,7 +1,5 @@
 """The kinds of faults that a Raft message triggers: what each does to the store that it strikes."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final, cast

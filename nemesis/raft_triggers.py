@@ -4,8 +4,6 @@ The window between two steps of a merge or an election lasts a millisecond, and 
 holds the region's traffic from the triggering message on, which keeps the window open until the fault is in force.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,11 +3,9 @@
 ``harness.history.fault_table`` lists them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from importlib import import_module
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -23,8 +21,6 @@ from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.name_hints import require_nemeses
 from quorumquake.nemesis.own_faults import OWN, Own
 from quorumquake.nemesis.situation import Topology
-
-T = TypeVar("T")
 
 ALL: Final = "all"
 DEEP: Final = "deep"
@@ -65,7 +61,7 @@ class Nemesis(msgspec.Struct, frozen=True):
         return not self.beyond_assumptions and all(fault.in_all for fault in self.faults)
 
 
-class _WithOwn(dict[str, T]):
+class _WithOwn[T](dict[str, T]):
     """A dict that creates a value for any key ``own:NAME`` when it is looked up. Iteration omits these keys."""
 
     def __init__(self, make: Callable[[str], T], entries: Mapping[str, T]) -> None:

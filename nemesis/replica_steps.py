@@ -1,7 +1,5 @@
 """Moves leaders and waits for replicas when a workload asks for it, after all faults have ended. Neither is a fault."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.api import CombinedFaults, Evidence, Faults

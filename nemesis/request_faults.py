@@ -1,7 +1,5 @@
 """Faults of single requests. The clients carry them out themselves, so they need no rights on any server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

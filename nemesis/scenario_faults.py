@@ -1,7 +1,5 @@
 """The faults of a scenario as the tables of its file, and back."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

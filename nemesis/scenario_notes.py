@@ -1,7 +1,5 @@
 """Finds the values of a scenario's faults that a run limits, replaces or ignores, and words a note for each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 

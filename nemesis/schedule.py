@@ -6,8 +6,6 @@ kind do not depend on the other kinds.
 Real servers take long to recover, so a short run with ``--nemesis all`` leaves out some faults, and moves others.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Adds fault after fault to a schedule, according to the rules of ``nemesis.schedule.draw_schedule``."""
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Emits the operations of a schedule at their times, or later if the cluster is not ready for them."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """An operator changes settings of running stores, and changes them back."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, cast
 

@@ -1,7 +1,5 @@
 """The shapes of partitions: which nodes each needs, and which links it cuts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.cluster.api import Cut

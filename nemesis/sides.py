@@ -4,8 +4,6 @@ The plan has the first side as any plan has its targets. ``to`` and ``to_nodes``
 without them, that side is all other servers. ``direction`` is ``both``, ``out`` of the first side, or ``in`` to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """What a fault knows of the cluster: its nodes and keys before the run, and its state at the moment of injection."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager

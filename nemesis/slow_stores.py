@@ -1,7 +1,5 @@
 """A store or a member of PD is slow: each of its syncs takes longer, or it gets little CPU time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, cast
 

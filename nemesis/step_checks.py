@@ -1,7 +1,5 @@
 """Checks the names and the wait of a step against the cluster, and describes its order."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import get_args
 

@@ -3,8 +3,6 @@
 Each fault follows at most one other, so the order is a set of trees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """The folder of the backups is unwritable, full or slow, for one store or for all."""
 
-from __future__ import annotations
-
 from typing import Final, cast
 
 from quorumquake.cluster.api import Evidence, Faults

@@ -1,7 +1,5 @@
 """The base of faults that only a running store can have."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,18 +4,15 @@ A plan names its targets, or gives their role ("the leader of the region of key 
 scenario, and ``found_targets`` resolves a role at the moment of injection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import chain, compress
-from typing import Any, Final, Literal, TypeVar, get_args
+from typing import Any, Final, Literal, get_args
 
 from quorumquake.cluster.api import CLIENTS
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.situation import PD, TIKV, Topology
 
 FaultParams = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
-Word = TypeVar("Word", bound=str)
 
 # How a plan chooses its targets. ``isolated`` is a store that a partition cuts off, or else a region's leader. A plan
 # with a role also names nodes that were drawn: they are the targets if no node has the role at the moment of injection.
@@ -54,7 +51,7 @@ def why_no_role(role: str, topology: Topology) -> str:
     return "" if role in topology.roles else f"the cluster has no node with the role {role}"
 
 
-def draw_weighted(stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
+def draw_weighted[Word: str](stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
     """Draw one of the words according to the weights."""
     at = stream.below(sum(weight for _, weight in weights))
     for word, weight in weights:

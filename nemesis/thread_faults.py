@@ -1,7 +1,5 @@
 """Single threads of a store fall behind the others. A scheduler may do that to any thread, at any instruction."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, cast
 

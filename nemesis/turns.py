@@ -4,8 +4,6 @@ Each turn has a schedule of its own, with one fault. A turn begins when the faul
 neither makes two faults overlap nor shortens the time in which the cluster recovers.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Waits until the servers show the state that a step of a scenario needs, and proves that its fault came in time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -6,8 +6,6 @@ use, so that ``import quorumquake`` is quick.
 We do not use lazy-loader, because only the standard library may load before ``main`` can report a missing package.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Transactions that append to lists and read them, as in Elle."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from itertools import cycle, zip_longest

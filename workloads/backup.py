@@ -1,7 +1,5 @@
 """Backups by a snapshot read, restored below another prefix while transfers and faults go on."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from functools import partial

@@ -5,8 +5,6 @@ it read, so that a conflict is noticed at prewrite; a pessimistic one locks what
 serializable on a store with snapshot isolation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A stock that is sold under pessimistic locks, beside a local cache in each process."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar, Final

@@ -1,7 +1,5 @@
 """Counters that are incremented one by one and read together."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorumquake.checkers.kinds import COUNTER

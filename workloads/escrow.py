@@ -1,7 +1,5 @@
 """Payments in two phases: freeze the amount, then confirm or cancel, although coordinators crash in between."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping

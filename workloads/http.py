@@ -1,7 +1,5 @@
 """Transfers between the accounts of a payment service, over HTTP."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial

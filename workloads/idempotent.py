@@ -1,7 +1,5 @@
 """Payment orders that are sent several times, by several processes, and must be executed once."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final

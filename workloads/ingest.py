@@ -1,7 +1,5 @@
 """Three ways to write many rows: one by one, in one batch, and in several batches at once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Double entry: every change of a balance has a record in the audit log, and every record has its change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 

@@ -1,7 +1,5 @@
 """The same registers read in four ways, each with its own consistency level."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, ClassVar, Final
 

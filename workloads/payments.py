@@ -7,8 +7,6 @@ A forced recovery may lose transfers. So the payments before a disaster use the 
 odd ones. The bank's checkers judge both, and only the judge of the disaster sees what is left of the even accounts.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal

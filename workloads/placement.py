@@ -1,7 +1,5 @@
 """Whether replicas stay in the zones that placement rules say."""
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Iterator, Mapping

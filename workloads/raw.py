@@ -1,7 +1,5 @@
 """Registers in TiKV's raw API, without transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """How long a cluster needs after all faults have ended."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Mapping

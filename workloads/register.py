@@ -1,7 +1,5 @@
 """Registers that are read, written, and compared and set."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Self
 

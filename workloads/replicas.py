@@ -1,7 +1,5 @@
 """Whether all replicas have the same data once all faults have ended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Transactions that write registers, without reading them first, and read them."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.kinds import RW_REGISTER
 from quorumquake.workloads.append import Append
 from quorumquake.workloads.parts.client import Transaction

@@ -1,7 +1,5 @@
 """Keys that are deleted and inserted again, and scans of them in both directions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, cast
 

@@ -1,7 +1,5 @@
 """A set that only grows; each element is a key of its own."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorumquake.checkers.kinds import SET

@@ -1,7 +1,5 @@
 """The light load of a storm. ``harness/storm/`` runs the programs that change its ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Its transfers and its reads of all accounts are those of the bank, and have the 
 ``harness/table/`` adds the checker of the selects, and the in-memory engine.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

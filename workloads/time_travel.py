@@ -1,7 +1,5 @@
 """Reads at old timestamps, again and again, while transfers, faults and garbage collection go on."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

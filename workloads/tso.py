@@ -1,7 +1,5 @@
 """Timestamps of PD's timestamp oracle (TSO)."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.kinds import TIMESTAMPS
 from quorumquake.cluster import api
 from quorumquake.harness.core.rng import Stream

@@ -1,7 +1,5 @@
 """Reads that promise less than a snapshot, beside ordinary transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, cast
 

@@ -1,7 +1,5 @@
 """Withdrawals that must never overdraw an account: one transaction checks the balance and deducts the amount."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final

@@ -1,10 +1,8 @@
 """The checker of backups. It keeps the whole record in memory, because an outcome can come long after its commit."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.checkers.backups.copies import CopyCheck
 from quorumquake.checkers.backups.log import LogCheck
@@ -19,8 +17,6 @@ from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.records import backups
 from quorumquake.harness.records.feed import Began, Complete, Stuck
-
-T = TypeVar("T")
 
 NAME: Final = "tikv-backups"
 _LISTED: Final = 20  # restores, failures, pauses and removals in the results
@@ -46,7 +42,7 @@ class BackupChecker:
             return Verdict(NAME, "unknown", note=f"{backups.BACKUPS.name} is damaged: {error}")
 
 
-def _all(kind: type[T], entries: Iterable[object]) -> list[T]:
+def _all[T](kind: type[T], entries: Iterable[object]) -> list[T]:
     return [entry for entry in entries if isinstance(entry, kind)]
 
 

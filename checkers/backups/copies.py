@@ -1,7 +1,5 @@
 """Compares backups, checksums, restored ranges and ingested keys with the commits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce

@@ -1,7 +1,5 @@
 """Judges the log backup: up to an announced checkpoint, its files must have exactly the commits."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -3,8 +3,6 @@
 It forgets no transaction: an outcome can come long after its commit, and a restore can go to any timestamp.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable

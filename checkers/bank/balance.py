@@ -12,8 +12,6 @@ anomalies have the names of Jepsen's bank test:
 - ``wrong-refusal``: a transfer failed for lack of money, although the balance that it read was enough.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

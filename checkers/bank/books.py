@@ -1,7 +1,5 @@
 """The history of a bank without versions as integers: its transfers, and a table of the balances in each read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ The encoder refuses every operation that does not have the bank's form. Wrong co
 unknown version, pass: the checkers report them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final, Literal
 

@@ -1,7 +1,5 @@
 """Describe the bank's transactions and versions in the explanations of anomalies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -5,8 +5,6 @@ does not guard what it read: another transfer may have changed that account befo
 separate transaction that read one snapshot at some time during the transfer, and the transfer itself keeps its writes.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -14,8 +14,6 @@ A database that lost the write would look the same. So a write counts as dropped
 Otherwise the write stays part of the history, and the readback is a read that contradicts it.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

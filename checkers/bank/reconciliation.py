@@ -8,8 +8,6 @@ for reads without open transfers. Then a search with a limit (``checkers.subset_
 compares each read with the *anchor*, the read with the fewest open transfers. Neither step can raise a false alarm.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final, NamedTuple
 

@@ -10,8 +10,6 @@ A read at an old timestamp may return the past, so realtime order does not restr
 promises is checked by ``checkers.bank.timestamps``.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import numpy as np

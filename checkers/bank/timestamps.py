@@ -19,8 +19,6 @@ committed before any later version that has one, and after any earlier one. This
 replaced the same version; there only recorded timestamps count.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final, NamedTuple
 

@@ -11,8 +11,6 @@ the model: none if it is ``serializable``, all earlier ones if it is ``strict-se
 final reads must hold them. The sets of two reads need not contain each other, so the order of transfers is not checked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@
 - A write that ``checkers.bank.readback`` has shown to be missing never happened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -15,8 +15,6 @@ The contradictions have the nearest names in the literature:
 - ``lost-update``: two committed transfers wrote the same version of an account.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -4,8 +4,6 @@ So does Jepsen record them (``jepsen.independent``). Each key is judged on its o
 history.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -10,8 +10,6 @@ another process does, the verdict is unknown, because Jepsen's checker allows th
 Under eventual consistency an acknowledged add must count only for the final reads.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

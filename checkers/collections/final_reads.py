@@ -1,7 +1,5 @@
 """Which reads of a set or a counter follow its adds, and which of them are final."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

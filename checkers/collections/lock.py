@@ -9,8 +9,6 @@ because the others can still wait. Operations of unknown outcome never complete,
 operation is open, there is no order.
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The operations of sets, counters, queues and timestamp oracles: as integers for checkers, and in words for people."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, ClassVar, Final
 

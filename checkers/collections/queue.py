@@ -12,8 +12,6 @@ A dequeue that finds the queue empty proves no loss, because brokers hide elemen
 missing then and ever after makes the answer unknown. So do enqueues of which nothing was dequeued.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

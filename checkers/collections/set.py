@@ -14,8 +14,6 @@ reads of that size, then the adds of what the next larger ones found besides, an
 last. The history is linearizable if and only if no operation began after one of a later layer had completed.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -256,7 +254,7 @@ def _find_disorder(
     ended = np.concatenate((reads.completed, known))
     soonest = np.full(2 * len(sizes) + 2, history.n)  # where the first operation of a layer completed
     np.minimum.at(soonest, layer, ended)
-    later = np.append(np.minimum.accumulate(soonest[::-1])[::-1][1:], history.n)[layer]  # the same of all later ones
+    later = np.append(np.minimum.accumulate(soonest[::-1])[::-1][1:], [history.n])[layer]  # the same of all later ones
     wrong = np.flatnonzero((began > later) & (began < history.n))
     evidence.add_all(_DISORDER, np.stack((began, later), axis=1)[wrong], explain.late)
     return evidence

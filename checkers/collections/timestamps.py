@@ -3,8 +3,6 @@
 The ids that ``generate`` returns need only be unique.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

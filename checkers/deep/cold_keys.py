@@ -7,8 +7,6 @@ the two conflict. A step with an error proves nothing else.
 Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Final

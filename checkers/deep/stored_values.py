@@ -4,8 +4,6 @@ TiKV answers ``DefaultNotFound`` if the record of a version is there, but its va
 right: garbage collection removes the two one after the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ The load has a fixed rate, so a cluster that falls behind makes payments miss th
 the whole wait would shrink with each calm second; the share of the worst seconds cannot.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

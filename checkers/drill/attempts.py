@@ -1,7 +1,5 @@
 """The payments and the reads of a drill as columns. Times are in ns."""
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple, Protocol
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The checker of a drill: it measures, and leaves anomalies such as a loss to the checkers of the workload."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The column ``down``: from the outages of single regions to one figure with its bounds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 

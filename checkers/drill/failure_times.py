@@ -1,7 +1,5 @@
 """When a failure of a drill took effect and was repaired, by the operations of the nemesis. Times are in ns."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The transfers that were lost or in doubt, and the rows to which they belong."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

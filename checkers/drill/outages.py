@@ -13,8 +13,6 @@ An outage of a region is a time without a success there, whose witnesses span at
 An outage lasts until ``FEWEST`` payments in a row have succeeded, and ends with the first of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -77,7 +75,7 @@ class Region:
         self.is_ok, self.is_unserved = attempts.is_ok[own], attempts.is_unserved[own]
         self.ok_start, ok_end = self.start[self.is_ok], self.end[self.is_ok]
         self._latency = ok_end - self.ok_start
-        self._first_end = np.append(np.minimum.accumulate(ok_end[::-1])[::-1], NEVER)
+        self._first_end = np.append(np.minimum.accumulate(ok_end[::-1])[::-1], [NEVER])
         order = np.argsort(ok_end, kind="stable")
         self.ok_ends = ok_end[order]
         self._latency_by_end = self._latency[order]
@@ -94,7 +92,7 @@ class Region:
 
     def longest_unproven(self, begin: int, end: int) -> int:
         """Return the longest time between ``begin`` and ``end`` that contains no whole success."""
-        starts = np.append(begin, self.ok_start[(self.ok_start > begin) & (self.ok_start < end)])
+        starts = np.append([begin], self.ok_start[(self.ok_start > begin) & (self.ok_start < end)])
         ends = self._first_end[np.searchsorted(self.ok_start, starts, "right")]
         return max(int((np.minimum(ends, end) - starts).max()), 0)
 

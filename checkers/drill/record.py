@@ -1,7 +1,5 @@
 """The record of a drill, sorted by the kind of entry, and checked for contradictions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

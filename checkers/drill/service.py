@@ -1,7 +1,5 @@
 """How many payments failed and how slow the others were, and whether the harness or its machine was the limit."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final

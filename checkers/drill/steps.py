@@ -3,8 +3,6 @@
 A step names a setting only if the failure is one in which that timer runs, and the wait lies in the timer's range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

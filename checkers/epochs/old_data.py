@@ -4,8 +4,6 @@ No operation writes the keys of an epoch after its closing reads. Only a write w
 take effect, once. A read that fails says nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final

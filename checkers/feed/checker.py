@@ -5,8 +5,6 @@ and judges and forgets what lies before them. It does not trust the subscriber: 
 to be subscribed without a gap, and above every safe point, can make an anomaly.
 """
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_right
 from collections import Counter, deque

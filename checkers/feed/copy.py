@@ -1,7 +1,5 @@
 """Applies the feed to a copy in the order of timestamps, and compares it with the snapshots that the run read."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter

@@ -1,7 +1,5 @@
 """Compares the commits that subscriptions delivered with those that the clients attempted."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

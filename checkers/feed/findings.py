@@ -1,7 +1,5 @@
 """Collects the anomalies of the feed, and finds their operations in the history."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import FoundAnomalies

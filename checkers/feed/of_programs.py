@@ -1,7 +1,5 @@
 """Turns what a fuzz program has received into records of the feed, so that it meets the same rules as a run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from quorumquake.checkers.feed.checker import anomalies_in

@@ -1,7 +1,5 @@
 """Follows the subscriptions of a record: which commits each one delivered, and how far each range has come."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 
 from quorumquake.harness.core.facts import Facts

@@ -4,8 +4,6 @@ TiKV may lose such a lock when a leader or a region changes, and the transaction
 anomaly. But without such a cause, it breaks a rule of TiKV.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorumquake.harness.records.fuzz.steps import UNDONE, Trace

@@ -1,7 +1,5 @@
 """Collects what the transactions of a fuzz program wrote, and what its calls returned. It judges nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple

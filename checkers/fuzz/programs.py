@@ -26,8 +26,6 @@ every call             returns once the locks in its way have expired      clien
 =====================  ==================================================  ============================================
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple

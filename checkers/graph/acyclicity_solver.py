@@ -8,8 +8,6 @@ the other one, which may decide more choices. If nothing follows any more, it tr
 open choices. If that fails, it branches, first at the choice that has failed most often.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

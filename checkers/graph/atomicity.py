@@ -1,7 +1,5 @@
 """Decides the models of ``checkers.models.VISIBILITY``, and explains which writes a transaction missed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple

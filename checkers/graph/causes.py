@@ -5,8 +5,6 @@ take gigabytes. So the clocks are computed in a topological order, block by bloc
 once nothing needs its clock. If that still takes too many rows, each pass over the graph computes only some lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

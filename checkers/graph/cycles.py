@@ -20,13 +20,12 @@ was invoked, A -> D is a shortcut. If not, C completed before B was invoked, and
 rw edges at most, so the cycle that remains breaks the same models.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
+lazy import networkx as nx
 
 from quorumquake.checkers.arrays import first_of_each, numbered, ranges
 from quorumquake.checkers.graph.digraph import Digraph, components
@@ -240,8 +239,6 @@ class _Walks:
 
     def cycle(self, found: _KnownCycle) -> list[LabelledEdge]:
         """The steps of a cycle, the last one leading back to the first."""
-        import networkx as nx  # noqa: PLC0415 (slow, and a large valid history never needs it)
-
         n = self._n
         start = found.start
         near = np.array([start]) if found.near is None else found.near

@@ -3,8 +3,6 @@
 The dependency graph decides most models. A search decides the rest if the order of some versions is open.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Collection, Sequence

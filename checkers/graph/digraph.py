@@ -5,24 +5,19 @@ graphs of usual histories (``checkers.graph.decide``), and all small graphs. sci
 but its import takes longer than a small check. Both give the same answers, so no result depends on the choice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+lazy import networkx as nx
+lazy from scipy.sparse import coo_array, csr_array
+lazy from scipy.sparse.csgraph import breadth_first_order, connected_components, depth_first_order
 
 from quorumquake.checkers.arrays import first_of_each, last_of_chains, last_of_each
 from quorumquake.checkers.graph.dsg import NOTHING, Edges, joined
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 from quorumquake.harness.system.tuning import no_garbage_collection
-
-if TYPE_CHECKING:
-    import networkx as nx
-    from scipy.sparse import csr_array
-
-# ruff: noqa: PLC0415 (each library is imported when a graph needs it)
 
 SMALL: Final = 2_000  # vertices and edges; searches ask about many graphs, and would be slow with networkx above this
 
@@ -53,8 +48,6 @@ class Digraph:
             source, target = np.divmod(code[first_of_each(code)], max(size, 1))
             indptr = np.searchsorted(source, np.arange(size + 1))
             return Digraph(indptr.astype(np.int32), target.astype(np.int32), by_networkx=True)
-        from scipy.sparse import coo_array
-
         # This merges parallel edges. With parallel edges scipy's search for components does not end.
         merged = coo_array((np.ones(len(source), bool), (source, target)), shape=(size, size)).tocsr()
         return Digraph(merged.indptr, merged.indices)
@@ -62,13 +55,9 @@ class Digraph:
     def components(self) -> Ints:
         """Return the number of the component of each vertex, in the order in which a depth-first search ends them."""
         if not self._by_networkx:
-            from scipy.sparse.csgraph import connected_components
-
             return connected_components(self._matrix, directed=True, connection="strong")[1]
         labels = [0] * self._size
         with no_garbage_collection():
-            import networkx as nx
-
             # scipy follows the last edge of a vertex first. The numbers decide which of equal cycles are explained.
             for number, members in enumerate(nx.strongly_connected_components(self._to_networkx(step=-1))):
                 for vertex in members:
@@ -78,13 +67,9 @@ class Digraph:
     def shortest_path(self, start: int, is_end: Mask) -> list[int]:
         """Return the vertices from ``start`` to the nearest one that ``is_end`` marks; empty if it reaches none."""
         if self._by_networkx:
-            import networkx as nx
-
-            before = dict(nx.bfs_predecessors(self._network, start))
+            before = {node: parent for parent, node in nx.bfs_edges(self._network, start)}
             reached = np.array([start, *before])
         else:
-            from scipy.sparse.csgraph import breadth_first_order
-
             reached, before = breadth_first_order(self._matrix, start)
         path = reached[is_end[reached]][:1].tolist()
         while path and path[-1] != start:
@@ -94,11 +79,7 @@ class Digraph:
     def depth_first(self, start: int) -> Integers:
         """Return the vertices that ``start`` reaches, in the order of a depth-first search."""
         if self._by_networkx:
-            import networkx as nx
-
             return np.fromiter(nx.dfs_preorder_nodes(self._network, start), np.int32)
-        from scipy.sparse.csgraph import depth_first_order
-
         return depth_first_order(self._matrix, start, return_predecessors=False)
 
     def leads_to(self, vertex: int) -> Mask:
@@ -112,8 +93,6 @@ class Digraph:
 
     @cached_property
     def _matrix(self) -> csr_array:
-        from scipy.sparse import csr_array
-
         # csgraph computes in float64 and would convert other types.
         return csr_array((np.ones(len(self.indices)), self.indices, self.indptr), shape=(self._size, self._size))
 
@@ -123,8 +102,6 @@ class Digraph:
 
     def _to_networkx(self, step: int) -> nx.DiGraph:
         """Convert the graph; a step of -1 reverses the order of the edges of each vertex."""
-        import networkx as nx
-
         graph = nx.DiGraph()
         graph.add_nodes_from(range(self._size))
         graph.add_edges_from(zip(self._sources()[::step].tolist(), self.indices[::step].tolist(), strict=True))

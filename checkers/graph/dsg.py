@@ -19,8 +19,6 @@ their own, because no transaction completes before its invocation. A transaction
 into the chain, and a read at an old timestamp has none out of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

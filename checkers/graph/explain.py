@@ -3,8 +3,6 @@
 A ``GraphNarrator`` describes the transactions and their dependencies, which differ between kinds of histories.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Final

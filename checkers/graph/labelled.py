@@ -1,7 +1,5 @@
 """The dependency graph as users get it: a networkx graph with labels, and without the helping vertices of time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterator
 

@@ -14,8 +14,6 @@ So a level is broken if a part of the graph has a strongly connected component. 
 each vertex. An rw edge leads to the second copy, and no rw edge leaves that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

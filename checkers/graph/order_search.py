@@ -12,8 +12,6 @@ So the search ends, at the latest when the problem contains all transactions; us
 theories, Cobra and PolySI work in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 from itertools import combinations, permutations

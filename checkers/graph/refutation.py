@@ -5,8 +5,6 @@ this may decide the next pair. The proof ends at a pair for which both orders cl
 proof supposes an order. If that leads to a contradiction, the other order holds.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple

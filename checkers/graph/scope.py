@@ -1,7 +1,5 @@
 """The transactions of a history with what each of them read and saw, for ``checkers.graph.visibility``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 

@@ -8,8 +8,6 @@ completed before another one was invoked, its moment is earlier. So every cycle 
 to the same moment, and lies within the time that these span. Only there components are searched.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

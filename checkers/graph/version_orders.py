@@ -15,8 +15,6 @@ The later transaction is moved back if nothing else must move with it, as for a 
 moved on, with everything that must follow it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 

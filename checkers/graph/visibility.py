@@ -13,8 +13,6 @@ Pavlogiannis, PLDI 2025): of the earlier transactions of a process only the last
 most constraints follow from others: only writers that overlap matter, and the first one that certainly came later.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Final, NamedTuple
@@ -198,7 +196,7 @@ class Visibility(Scope):
         last = np.searchsorted(ends, line + seen_by[asked])
         there = line + there[asked]
         # Of the writers that a reader had seen, one began when the version was already there.
-        is_old = np.append(-1, np.maximum.accumulate(begins[by_end]))[last] > there
+        is_old = np.append([-1], np.maximum.accumulate(begins[by_end]))[last] > there
         count = np.maximum(last - first, 0)
         count[is_old] = 0
         version = np.repeat(asked, count)

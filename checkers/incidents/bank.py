@@ -1,7 +1,5 @@
 """Reads the transactions of a bank, whose records name their writer and the writer before."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

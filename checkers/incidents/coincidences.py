@@ -1,7 +1,5 @@
 """Says which faults were in force at the time of an incident. That proves no cause, so it is kept apart."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the incidents of a history that the checkers have judged, from nothing but the history and the verdicts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

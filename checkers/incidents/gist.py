@@ -1,7 +1,5 @@
 """One short sentence on what happened in an anomaly and where, taken from its explanation."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The name of the server at each address. Real clients record addresses, whereas faults and leaders have names."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Mapping, Sequence

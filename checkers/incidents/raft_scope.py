@@ -1,7 +1,5 @@
 """Reads from the evidence of a fault of Raft messages what the relay did, and to which region and stores."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The incidents of the workload ``scans``: deleted keys that return, and keys that scans skip."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Puts into words what the history proves about a group of cases."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 What a history leaves ambiguous is left out, such as a value that two operations wrote.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any, Final

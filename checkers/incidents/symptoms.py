@@ -1,7 +1,5 @@
 """Finds what clients saw go wrong, operation by operation, and groups it by time and keys."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Transactions that know whose versions they read, and what follows from that about the writes of each key."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator

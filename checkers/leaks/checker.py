@@ -4,8 +4,6 @@ One reading of zero proves that a store has released a holding. A leak needs man
 store's own work can take a snapshot or a command at any time.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ history is still true. A torn transaction explains the anomalies whose proof nee
 writers, as that of a wrong total, it explains all later ones. A corrupt write explains all later anomalies of the data.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple

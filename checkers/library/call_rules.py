@@ -2,8 +2,6 @@
 
 # ruff: noqa: D102 (the base class describes the one method of all rules)
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Annotated, ClassVar, Final, Literal
 

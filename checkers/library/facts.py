@@ -5,8 +5,6 @@ is a moment: the number of an event at the tap, or 0 if there was none. No field
 never taken for a harmless one.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import msgspec

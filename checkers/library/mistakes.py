@@ -1,7 +1,5 @@
 """Reports the mistakes of a library that its operations have noted; see ``cluster.tikv.clients.tap``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Judges the recorded accusations against a library again, by their facts and today's rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

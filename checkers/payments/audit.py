@@ -4,8 +4,6 @@ The audit is a series of reads at one timestamp. Each is a page: it goes on at t
 and returns the accounts and the evidence up to ``next``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec

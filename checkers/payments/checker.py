@@ -7,8 +7,6 @@
 - ``wrong-balance``: a balance is not the initial balance plus the evidence of its account.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -15,8 +15,6 @@ verifying causal consistency*, POPL 2017):
 For the last two it is enough to look at the latest write of each process that comes before the operation.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 import numpy as np

@@ -4,8 +4,6 @@ A linearizable history satisfies all of the other models. So the checker decides
 histories that are not linearizable. Registers need not begin with nil: ``checkers.initial_values`` derives their value.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from functools import partial

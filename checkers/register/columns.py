@@ -6,8 +6,6 @@ a key. The encoders take the arguments of a write or cas from its invocation, an
 completion. They ignore all other values.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple

@@ -9,8 +9,6 @@ Linearizability implies eventual consistency: after the last acknowledged write 
 change the value, and no read can return a value that was replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Describes operations on registers in words, and how they break the models that are weaker than linearizability."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, Final

@@ -24,8 +24,6 @@ Zones follow Gibbons and Korach (*Testing shared memories*, SIAM J. Comput. 1997
 A value with several writers that no operation saw is no obstacle: each of these writes is a block of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -7,8 +7,6 @@ client-go sends a write again if it gets no clear answer, and each of these atte
 is judged with all attempts as writes of unknown outcome. If that passes, the library is judged by what it reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

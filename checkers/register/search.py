@@ -22,8 +22,6 @@ Six rules keep the search short:
 The search is depth-first and not recursive. It remembers the operation at which every attempt failed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

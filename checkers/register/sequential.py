@@ -5,8 +5,6 @@ history is sequentially consistent if these transactions are strong-session-seri
 observed value was written more than once, its writer is unknown. Then a search tries interleavings of the processes.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Final, NamedTuple

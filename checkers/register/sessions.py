@@ -14,8 +14,6 @@ Vukolić, *Consistency in non-transactional distributed storage systems*, 2016, 
 which CC does not.) A successful cas first reads and then writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

@@ -4,8 +4,6 @@ TiKV proposes an entry with the version that its leader has applied, and skips i
 version before its turn. So an entry is applied if no earlier entry can have used up its version.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Some rules argue that a message was never sent. So all that is discarded here leaves a mark that stops this argument.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Final

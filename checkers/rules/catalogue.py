@@ -1,7 +1,5 @@
 """The name and the sentence of each rule. docs/reference/rules.md adds their sources and exceptions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 OF_RAFT: Final = {

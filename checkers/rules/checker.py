@@ -3,8 +3,6 @@
 A rule is broken only if no unseen event could explain the record. Every other doubtful case counts as undecided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

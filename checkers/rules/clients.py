@@ -1,7 +1,5 @@
 """Checks the two rules that also need what clients knew, which is in the trace of requests."""
 
-from __future__ import annotations
-
 import bisect
 import functools
 import itertools

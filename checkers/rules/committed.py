@@ -1,7 +1,5 @@
 """Derives the committed log of a region, and checks that later terms keep it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from quorumquake.checkers.rules.evidence import Cases

@@ -1,7 +1,5 @@
 """Counts the cases of each rule, and keeps the first breaches with their messages."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Remembers in a fixed amount of memory what the check of a long record has discarded."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the messages have shown of one Raft group, which is one region."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple

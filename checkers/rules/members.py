@@ -1,7 +1,5 @@
 """Derives the members that a region could have had, and checks elections and merges against them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final

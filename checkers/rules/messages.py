@@ -4,8 +4,6 @@ The order of the record proves only one thing: what a store does *in reply* to a
 relay saw before that message. Even two messages of one peer can overtake each other, because TiKV has several threads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorumquake.checkers.rules.borders import Carried

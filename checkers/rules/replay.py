@@ -3,8 +3,6 @@
 A region's state has only what is certain. Wherever the record leaves a doubt, the state forgets.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

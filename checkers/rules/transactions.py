@@ -1,7 +1,5 @@
 """Checks the rules of Percolator and of safe timestamps on the writes that regions have applied."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final

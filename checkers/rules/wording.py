@@ -1,7 +1,5 @@
 """Describes a message, an entry or a request in one line."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.core.broken_rule import Sighting

@@ -4,8 +4,6 @@ The same holds for ways to commit and to read. Client libraries fall back to oth
 how transactions really committed, and which replicas really answered.
 """
 
-from __future__ import annotations
-
 import builtins
 import itertools
 import math

@@ -1,7 +1,5 @@
 """Relates the exits of stores to the faults that had damaged their files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ verified fault, and each lasting fault must be verified. On real servers some me
 runs have the rule of ``_doubts_by_name``. An unverified fault never counts under either rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 

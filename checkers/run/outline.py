@@ -5,8 +5,6 @@ than a second, and the first ones of each thread after each fault. So the outlin
 a second and the recoveries of the whole history, also across borders. Latencies are exact to 1 %.
 """
 
-from __future__ import annotations
-
 import functools
 import math
 from collections import Counter, defaultdict

@@ -5,8 +5,6 @@ clock of the history: it is the time from the first acknowledgement of a commit 
 the read. In a long run only the commits of the same epoch count, because the read has no key of another one.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import Counter, defaultdict

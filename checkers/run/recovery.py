@@ -1,7 +1,5 @@
 """Measures how long a cluster needs to recover after its last fault."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Judges whether the servers survived the run: a panic is a failure of the release, whatever the clients saw."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

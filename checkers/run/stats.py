@@ -1,7 +1,5 @@
 """Figures on a run: outcomes, latencies, errors, the longest outage, and how fast the clients recovered from faults."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The steps of a rolling upgrade, and what each of them cost the clients."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ keys the history does not name counts only for ``ALL`` regions together.
 Columns select the operations that are read from the file: the slow and the failed writes, and the successes near them.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
@@ -138,13 +136,13 @@ def _read(history: History, entry: Longs, chosen: Longs) -> Iterable[tuple[int, 
 
 def _within(times: Longs, begins: Longs, ends: Longs) -> Mask:
     """Mark the times that lie in any of the spans, whose ``begins`` ascend."""
-    return times <= np.append(-1, np.maximum.accumulate(ends))[np.searchsorted(begins, times, "right")]
+    return times <= np.append([-1], np.maximum.accumulate(ends))[np.searchsorted(begins, times, "right")]
 
 
 def _of_region(region: int, start: Longs, end: Longs, tried: list[tuple[int, Any]], ok: list[int]) -> RegionWrites:
     """Find the outages of a region. ``tried`` and ``ok`` have positions in ``start`` and ``end``, ascending."""
     waits = [at for at, _ in tried]
-    first_end = np.append(np.minimum.accumulate(end[ok][::-1])[::-1], _NEVER)
+    first_end = np.append(np.minimum.accumulate(end[ok][::-1])[::-1], [_NEVER])
     until = np.minimum(end[waits], first_end[np.searchsorted(start[ok], start[waits], "right")])
     times = np.sort(end[ok])
     firsts = np.flatnonzero(np.diff(times, prepend=-2 * NOTABLE_NS) > NOTABLE_NS)

@@ -1,7 +1,5 @@
 """Check the gateway of a service: it keeps out forged credentials, and more requests than it promises to take."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

@@ -4,14 +4,13 @@ The service reports no versions and no order, so this decides less than the chec
 finds what users would find: money that appears or vanishes, and transfers that happened twice, or not at all.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 import numpy as np
+lazy from scipy.optimize import Bounds, LinearConstraint, milp
 
 from quorumquake.checkers.invariants import Finding, Undecided
 from quorumquake.checkers.service.outcomes import (
@@ -239,8 +238,6 @@ def _solve(left: Mapping[str, int], guesses: Sequence[_Guess]) -> list[_Guess] |
         groups.setdefault((value["from"], value["to"], value["amount"], *guess[1:]), []).append(guess)
     if not groups:
         return None
-    from scipy.optimize import Bounds, LinearConstraint, milp  # noqa: PLC0415 (it would cost every run a second)
-
     place = {account: number for number, account in enumerate(left)}
     effects = np.zeros((len(left), len(groups)))
     for column, (source, target, amount, sign, *_) in enumerate(groups):

@@ -1,7 +1,5 @@
 """What a service says about transfers, in its answers and to later questions for their outcome; and words for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Warns of the releases of TiKV whose backups have known bugs that no record can prove."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Proves that a checkpoint rests on the remains of a dropped task: docs/findings/checkpoint-of-dropped-task.md."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The versions and the old values of each key in the record of the change feed, for the proofs of known bugs."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable

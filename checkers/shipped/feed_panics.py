@@ -1,7 +1,5 @@
 """Warns of the releases of TiKV whose stores a subscriber of the change feed can make panic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Proves from a store's log, or from the name of a file, why the log backup lacks a write."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime as dt
 import re

@@ -3,8 +3,6 @@
 A proof needs the panic's message, its source file, and a record of what provoked it at that store and in that region.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections import Counter
@@ -160,7 +158,7 @@ def asked_for_destroyed_replica(anomaly: Anomaly, record: RunRecord) -> bool:
     try:
         with (record.folder.logs / f"{panic.node}.log").open(encoding="utf-8", errors="replace") as log:
             return _was_destroying(log, logged_at[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -4,8 +4,6 @@ A finding matches only if the record has each link of the cause on its page in d
 nothing else wrong in the program. Steps and symptom alone give a resemblance.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

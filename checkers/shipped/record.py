@@ -1,7 +1,5 @@
 """The parts of a run's record from which the proofs of the shipped findings argue."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -3,8 +3,6 @@
 An anomaly with the symptom of a finding resembles it. It matches only if the record proves the cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

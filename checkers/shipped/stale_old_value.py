@@ -4,8 +4,6 @@ Each link is needed. A pessimistic lock of the writer saw that very value. Anoth
 The writer locked the key again where the subscription could not see it, so nothing replaced the entry of the cache.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Computes when each region and PD served the probes. These numbers decide no verdict."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.harness.core.time import SECOND

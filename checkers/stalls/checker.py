@@ -1,7 +1,5 @@
 """The checker of stalls, which reads ``probes.jsonl``. Stored results name it ``progress``."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from typing import Final, cast

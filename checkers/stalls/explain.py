@@ -1,7 +1,5 @@
 """Builds the anomaly of a stall: its name, its facts and its sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The harness's own faults *excuse* a failure, and the checker ignores it. A slow 
 of that failure does not count towards the bound.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterator
 from typing import Final

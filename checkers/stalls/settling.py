@@ -5,8 +5,6 @@ this verdict unknown; ``checker.py`` decides whether it is a stall.
 decides whether it is a stall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

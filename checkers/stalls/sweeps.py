@@ -1,7 +1,5 @@
 """Follows the failures of the probes from sweep to sweep, until they end or prove a stall."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

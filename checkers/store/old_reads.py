@@ -4,8 +4,6 @@ A read below the safe point has failed, so no checker uses it. If PD did not rev
 right or wrong. The history is then judged with and without such reads, and only what both verdicts agree on is known.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from functools import cached_property

@@ -13,8 +13,6 @@ Timestamps decide what came before if the client reveals them; the order of the 
 is stale.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict

@@ -16,8 +16,6 @@ have deleted a key, a later read may find the key absent.
 tikv-client reveals no timestamps of reads, only those of commits.
 """
 
-from __future__ import annotations
-
 import functools
 from bisect import bisect_right
 from collections import defaultdict

@@ -4,8 +4,6 @@ Every read returns nothing, or a value that a transaction has committed to its k
 returns nothing older than a commit that was acknowledged before it began. Gets promise nothing about each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

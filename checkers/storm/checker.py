@@ -1,7 +1,5 @@
 """The checker ``storm``, which reads ``storm.jsonl``. The checker of stalls judges the ranges that did not heal."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -9,8 +9,6 @@ answers "unknown" unless there is a violation, and the figure ``undecided`` coun
 window always has the last ``keep`` entries. The checker ignores readbacks (``checkers.bank.readback``).
 """
 
-from __future__ import annotations
-
 from array import array
 from typing import Final
 

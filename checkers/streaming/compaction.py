@@ -35,8 +35,6 @@ Reads at an old timestamp may return the past, so this does not hold for them. I
 after the run must decide.
 """
 
-from __future__ import annotations
-
 from array import array
 from typing import Any, Final, NamedTuple
 

@@ -27,8 +27,6 @@ A write of unknown outcome that is observed late is a block of its own and enter
 holds for it. A cas of unknown outcome whose expected value was forgotten would join a block that takes no members.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

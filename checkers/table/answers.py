@@ -1,7 +1,5 @@
 """Compares one answer of a store with the state of the accounts."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from typing import NamedTuple

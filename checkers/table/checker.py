@@ -3,8 +3,6 @@
 The index and the table are both compared with the transfers, so they must agree with each other too.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -10,8 +10,6 @@ records that point reads have returned give bounds for its commit:
 Between these bounds the transfer is in doubt, and both outcomes count as right.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

@@ -5,8 +5,6 @@ everywhere else. Where a transaction writes the same value again, ``checkers.txn
 saw which of the two.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any

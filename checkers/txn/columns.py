@@ -10,8 +10,6 @@ The rows of a completion say what happened. The rows of an invocation hold only 
 completion. Both entries must have the same micro-operations.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple

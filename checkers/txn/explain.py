@@ -1,7 +1,5 @@
 """Describes transactions and their dependencies in words: the common part for lists and registers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any, Final

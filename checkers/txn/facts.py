@@ -1,7 +1,5 @@
 """The facts that the checkers of lists and registers both collect: committed transactions, versions and reads."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -12,8 +12,6 @@ A list is stale if it lacks the element. A register is stale if its version is p
 Only acknowledged transactions prove anything, and their reads prove an order only at a level without dirty reads.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -57,7 +55,7 @@ class _AcknowledgedReads(ABC):
         self._is_ok = self.acknowledged[facts.ops.txn] < self.never  # of each row
         self._is_unique = ~np.isin(facts.ops.key, facts.written.key[facts.written.twice])  # else the writer is open
         # The writes are numbered in the order of their acknowledgements; the number after the last one stands for none.
-        self._in_order = np.append(np.argsort(self.acknowledged[facts.written.txn], kind="stable"), -1)
+        self._in_order = np.append(np.argsort(self.acknowledged[facts.written.txn], kind="stable"), [-1])
         self._number = np.argsort(self._in_order[:-1])
         self._none = len(self._number)
 
@@ -67,7 +65,7 @@ class _AcknowledgedReads(ABC):
         Earlier means before their transaction began.
         """
         facts = self.facts
-        due = np.append(self.acknowledged[facts.written.txn], self.never)[self.newer]
+        due = np.append(self.acknowledged[facts.written.txn], [self.never])[self.newer]
         return np.flatnonzero(due < facts.txns.invocation[facts.ops.txn[self.rows]])
 
     def explain(self, place: int) -> Explained:
@@ -99,7 +97,7 @@ class _AcknowledgedReads(ABC):
         code = write_key * ranks + rank
         order = np.argsort(code)
         # Later keys have greater values, so a minimum comes from another key only if this one has no such write.
-        values = np.append((write_key * numbers + self._number)[order], len(self.facts.ops.keys) * numbers)
+        values = np.append((write_key * numbers + self._number)[order], [len(self.facts.ops.keys) * numbers])
         least = np.minimum.accumulate(values[::-1])[::-1]
         return np.minimum(least[np.searchsorted(code[order], key * ranks + floor, "right")] - key * numbers, self._none)
 

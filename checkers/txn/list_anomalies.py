@@ -5,8 +5,6 @@ the other, and the longest list gives the order of all elements that were seen: 
 contradict each other, only their common prefix is trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -81,7 +79,7 @@ def lists_of(ops: MicroOps, committed: Mask) -> Lists:
     is_element = np.isin(ops.what, (ELEMENT, HIDDEN))
     heads = np.flatnonzero(~is_element).astype(np.int32)
     tail_end = np.zeros(len(rows), np.int32)
-    tail_end[heads] = np.append(heads[1:], len(rows))
+    tail_end[heads] = np.append(heads[1:], [len(rows)])
     head = heads[np.cumsum(~is_element, dtype=np.int32) - 1]
     extending = np.flatnonzero(is_element & (ops.what[head] == READ)).astype(np.int32)
     what = ops.what.copy()

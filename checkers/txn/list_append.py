@@ -4,8 +4,6 @@ The timeline of a key gives the order of its versions: adjacent elements of one 
 that no read shows come after those that were seen, in an unknown order.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

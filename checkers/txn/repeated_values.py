@@ -7,8 +7,6 @@ A model holds if some choice of the writers satisfies it. The search has three s
 3. Otherwise rule out writers of the reads that take part in the anomalies, and try the remaining ones.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from bisect import bisect

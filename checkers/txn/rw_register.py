@@ -6,8 +6,6 @@ transaction has not written the key before. Later reads must agree with it (axio
 *A Framework for Transactional Consistency Models with Atomic Visibility*, 2015).
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final, NamedTuple
 

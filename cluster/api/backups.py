@@ -1,7 +1,5 @@
 """The folder to which stores write their backups, and its faults. Only a cluster with ``--backups`` has it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 

@@ -1,10 +1,8 @@
 """A cluster as a whole: its nodes, what it supports, its start and its end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Literal, Protocol, TypeVar
+from typing import Any, Final, Literal, Protocol
 
 import msgspec
 
@@ -15,8 +13,6 @@ from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
-
-T = TypeVar("T")
 
 Role = Literal["pd", "tikv"]
 
@@ -157,7 +153,7 @@ class Cluster(Protocol):
         """The faults that can be injected."""
         ...
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine on this cluster's event loop, virtual or real."""
         ...
 

@@ -1,7 +1,5 @@
 """Presents the parts that inject a cluster's faults as one object."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any

@@ -3,8 +3,6 @@
 Servers are named as nodes. Each query takes a few seconds at most, and raises nothing: None means no answer.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager

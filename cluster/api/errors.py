@@ -4,8 +4,6 @@ A definite error proves that the transaction did not happen and never will. Ever
 records the operation as ``info``, never as ``fail``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 

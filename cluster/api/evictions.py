@@ -3,8 +3,6 @@
 A fault can make PD evict a store, which then leads no region for half an hour after the fault has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from typing import Final

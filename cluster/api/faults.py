@@ -3,8 +3,6 @@
 Each method returns what it measured. Undoing a fault twice is harmless.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal, Protocol
 

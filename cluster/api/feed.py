@@ -1,7 +1,5 @@
 """The change feed of a cluster. Keys are plain, as a ``Store`` takes them. Every call may raise a StoreError."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, Protocol
 

@@ -3,8 +3,6 @@
 Only a cluster that one run creates and removes has them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal, Protocol
 

@@ -1,7 +1,5 @@
 """The base of wrappers that change a few methods of a store, a transaction or a snapshot."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 # ``isinstance`` with a protocol does not ask ``__getattr__``, so a layer must hold these methods itself.

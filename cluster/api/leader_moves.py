@@ -1,7 +1,5 @@
 """The ability to move the leaders away from a server before it stops, as TiUP and TiDB Operator do."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from quorumquake.cluster.api.faults import Evidence

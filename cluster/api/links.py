@@ -1,7 +1,5 @@
 """Directed links, and what a fault of the network does to them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

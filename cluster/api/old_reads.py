@@ -4,19 +4,15 @@ TiKV answers a read below the safe point without an error, from the versions tha
 never falls. So a read is right if PD reports, after the read, a safe point that is not above its timestamp.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import BelowSafePoint, StoreError, Unavailable
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.core.op import SAFE_POINT, UNCONFIRMED_TS
-
-T = TypeVar("T")
 
 ANSWER_S: Final = 5.0  # the timeout for PD's report of the safe point
 _READS: Final = ("get", "batch_get", "scan", "scan_reverse", "read_ahead")  # a snapshot may lack the last two
@@ -107,7 +103,7 @@ class GuardedStore(Layer):
     async def _read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> Any:
         return await self._guarded(ts, self.inner.read_replica, replica, keys, ts)
 
-    async def _guarded(self, ts: int, read: Callable[..., Awaitable[T]], /, *what: Any, **named: Any) -> T:
+    async def _guarded[T](self, ts: int, read: Callable[..., Awaitable[T]], /, *what: Any, **named: Any) -> T:
         if self._first_ts is not None and ts >= self._first_ts:
             return await read(*what, **named)
         self._refuse_if_below(ts)

@@ -1,7 +1,5 @@
 """Faults of single Raft messages: the rules that the nemesis gives to the relay between the stores."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple, Protocol, get_args
 
 import msgspec

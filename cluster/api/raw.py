@@ -1,7 +1,5 @@
 """TiKV's other API, RawKV: single calls without transactions or timestamps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol, TypeGuard
 

@@ -1,7 +1,5 @@
 """Orders to PD that return at once. The caller watches the regions to see whether they were carried out."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal, Protocol
 

@@ -1,7 +1,5 @@
 """Whether the replicas of a region have caught up, and how their records differ."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Final
 

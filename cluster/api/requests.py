@@ -1,7 +1,5 @@
 """The faults of single requests, as the nemesis, the clients and the reports know them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The abilities to make a store or a member of PD slow, while it goes on serving."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from quorumquake.cluster.api.faults import Evidence

@@ -4,8 +4,6 @@ Servers are named as nodes, and keys are those of clients. A server's failure is
 only ``EnvironmentFailure``, and only if the harness itself cannot ask.
 """
 
-from __future__ import annotations
-
 from typing import Literal, Protocol
 
 import msgspec

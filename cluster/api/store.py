@@ -3,19 +3,15 @@
 Timestamps are those of TiKV's timestamp oracle (TSO): milliseconds since 1970, shifted left by 18 bits, plus a counter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
-from typing import Final, Literal, Protocol, TypeGuard, TypeVar, runtime_checkable
+from typing import Final, Literal, Protocol, TypeGuard, runtime_checkable
 
 import msgspec
 
 from quorumquake.harness.core.op import CommitMode, ReadFrom, ServedAs
 from quorumquake.harness.core.time import LOGICAL_BITS as LOGICAL_BITS  # noqa: PLC0414 (of the interface)
 from quorumquake.harness.records.table.selects import Part, Query
-
-T = TypeVar("T")
 
 # How a transaction locks.
 Locks = Literal["optimistic", "pessimistic"]
@@ -185,7 +181,7 @@ class Store(Protocol):
 class ReadsLatest(Protocol):
     """A store without snapshots at timestamps, which reads its latest data in a read-only transaction."""
 
-    async def read_latest(self, body: Callable[[Txn], Awaitable[T]], read_from: ReadFrom = "leader") -> T:
+    async def read_latest[T](self, body: Callable[[Txn], Awaitable[T]], read_from: ReadFrom = "leader") -> T:
         """Run ``body``, perhaps twice, in a transaction that only reads; return its result."""
         ...
 

@@ -1,7 +1,5 @@
 """Zones: where the nodes and the clients are, and how far apart."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Drops packets that arrive at one socket. The Linux socket filter needs no root, and ends with the socket."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import socket

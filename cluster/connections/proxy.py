@@ -4,8 +4,6 @@ It does not look at the bytes, so it works with every protocol, also under TLS. 
 from the clients when a commit is on its way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

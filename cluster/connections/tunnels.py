@@ -5,8 +5,6 @@ Everything that connects to a node asks this module. Without a route, it connect
 proxy of the user: that leads to the internet, and would stand between a client and the faults.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

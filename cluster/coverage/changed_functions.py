@@ -1,7 +1,5 @@
 """Chooses the executable lines of a diff, and the functions to which they belong."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

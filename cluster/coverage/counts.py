@@ -1,7 +1,5 @@
 """Computes how often the changed lines ran from the file that a server has written."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

@@ -4,8 +4,6 @@ A program has no text, but the line and column at which each piece of its code b
 these lie at the edges of words and signs. In another one, most lie in the middle of a word or outside the code.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ The format is https://llvm.org/docs/CoverageMappingFormat.html. LLVM's own tools
 compiler, and be on each machine of a search.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import struct

@@ -4,8 +4,6 @@
 This is our own code, because the two demanglers that we found for Python date from 2020 and 2021.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Callable
@@ -35,7 +33,7 @@ def rust_name(symbol: str) -> RustName | None:
     start = re.search(r"(?:^|[:;])_R", symbol)  # a local symbol may follow the name of its unit
     try:
         return _Symbol(symbol[start.end() :]).path() if start else None
-    except (ValueError, IndexError, RecursionError):
+    except ValueError, IndexError, RecursionError:
         return None
 
 

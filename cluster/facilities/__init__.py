@@ -3,8 +3,6 @@
 Such a cluster has a method ``facilities()``. A run reads the result only through ``facilities_of``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ability ``Clocks`` for servers that are processes of this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Final

@@ -1,10 +1,8 @@
 """A cluster of any servers on hosts, with the faults of processes and of the network."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from quorumquake.cluster.api import (
     ABILITIES,
@@ -28,8 +26,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.system.aio import run_in_real_time
-
-T = TypeVar("T")
 
 
 class HostCluster:
@@ -73,7 +69,7 @@ class HostCluster:
         """The servers that faults can aim at."""
         return tuple(Node(server.name, server.host.role) for server in self.servers)
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine on the event loop of the standard library."""
         return run_in_real_time(main)
 

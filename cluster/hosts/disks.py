@@ -1,7 +1,5 @@
 """The ability ``Disks`` for servers of this machine that have disks of their own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Finds the lines in a server's log that show why it ended."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from typing import Final

@@ -3,8 +3,6 @@
 A server that ends before it has served has given up its start. ``servers.py`` starts it again, and after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

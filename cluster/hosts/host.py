@@ -1,7 +1,5 @@
 """A way to reach a node, and what is known about its server. tests/recipes/cluster.md adds both."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import ClassVar, Final, Literal, Protocol

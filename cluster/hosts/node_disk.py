@@ -1,7 +1,5 @@
 """The disk of one server of this machine, with its faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -12,7 +10,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psutil
 
@@ -23,8 +21,6 @@ from quorumquake.cluster.linux.loop_disk import BLOCK, PROBE_BLOCKS, LoopDisk, N
 from quorumquake.cluster.linux.write_limit import WriteLimit
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import shield
-
-T = TypeVar("T")
 
 MB: Final = 1 << 20
 _LEAST_FREE: Final = 32 * MB  # below this a disk counts as full, also that of the machine
@@ -53,7 +49,7 @@ class NodeDisk:
         self._limit: WriteLimit | None = None
         self._waiting_write: subprocess.Popen[bytes] | None = None
 
-    async def call(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a blocking method of ``files`` in this disk's thread, and return its result.
 
         Raises:

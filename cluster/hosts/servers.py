@@ -3,14 +3,12 @@
 Servers that crash, or give up while they start, are started again, as systemd and Kubernetes do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.connections.tunnels import knock
@@ -20,8 +18,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import KILLED, START_S, ServerExit
 from quorumquake.harness.system.aio import shield, until
-
-T = TypeVar("T")
 
 ANSWER_S: Final = 10.0  # for a started server to accept connections
 RESTARTS_S: Final = 40.0  # the same if it gives up meanwhile; an operation of the nemesis may take 60 s
@@ -310,7 +306,7 @@ class Server:
         except TimeoutError:
             return False
 
-    async def alone(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def alone[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` while no other call uses the host, and return its result.
 
         A node completes an order even if its caller is cancelled. The next call waits for that; otherwise a slow stop

@@ -1,7 +1,5 @@
 """The abilities ``Syncs`` and ``CpuShares`` for servers that are processes of this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

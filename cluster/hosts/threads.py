@@ -1,7 +1,5 @@
 """The ability ``Threads`` for servers that are processes of this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,13 +1,11 @@
 """A service above the cluster, as the clients of a run use it: by HTTP requests."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import ssl
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar, cast
+from typing import Any, Final, Protocol, cast
 
 import httpx
 import msgspec
@@ -33,8 +31,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.traces import TRACEPARENT, traceparent
-
-T = TypeVar("T")
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -165,7 +161,7 @@ class ServiceCluster:
         """The servers of the cluster."""
         return self._cluster.nodes
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine on the wrapped cluster's event loop, in real or virtual time, and return its result."""
         return self._cluster.run(main)
 

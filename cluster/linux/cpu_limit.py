@@ -1,7 +1,5 @@
 """Limits the CPU time of a process by the quota of its control group (version 1 or 2), until that group ends."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -104,7 +102,7 @@ class CpuLimit:
     def _explaining(self) -> Iterator[None]:
         try:
             yield
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             raise ProcessEnded(self._pid) from None
         except OSError as error:
             raise EnvironmentFailure(f"cannot limit the CPU of process {self._pid}: {error.strerror}") from None

@@ -4,8 +4,6 @@ Rust's crate ``backtrace`` finds these sections by name, and inflates the compre
 Without them it takes the names of functions from the symbol table.
 """
 
-from __future__ import annotations
-
 import re
 from typing import IO, Final
 

@@ -1,7 +1,5 @@
 """Measures whether links are degraded as a fault has ordered, by sending datagrams over them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final

@@ -7,8 +7,6 @@ errno. It ends with this connection, and so with the harness.
 The messages are those of the kernel's ``linux/netfilter/nfnetlink_queue.h``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

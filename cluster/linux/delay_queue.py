@@ -5,8 +5,6 @@ their destination: at their source they would count against the sender's buffer,
 Without the program the rules have no effect, so a harness that is killed leaves no delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib.resources

@@ -4,8 +4,6 @@ Each node delays what arrives (``delay_queue.py``). The network of the clients i
 a request of a client waits at the node for its whole round trip, and the answer returns at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

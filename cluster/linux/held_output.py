@@ -4,8 +4,6 @@ Linux holds the lock of a pipe while ``splice`` waits for data to put into it. S
 all writers. No line is lost or added, and the hold ends with our process at the latest.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -11,8 +11,6 @@ A node that cannot share its sockets tries only the connection, by bash. So its 
 direction is cut.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

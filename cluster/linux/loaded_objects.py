@@ -3,8 +3,6 @@
 This is our own code, because pyelftools reads by offsets in a file, which do not hold in memory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -141,7 +139,7 @@ def opened_memory(pid: int) -> Iterator[int]:
     try:
         with Path(f"/proc/{pid}/mem").open("r+b", buffering=0) as file:
             yield file.fileno()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         raise ProcessEnded(pid) from None
     except OSError as error:
         raise EnvironmentFailure(f"cannot use the memory of process {pid}: {error.strerror}") from None

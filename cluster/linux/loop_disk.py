@@ -4,8 +4,6 @@ The calls that freeze a file system or shut it down act on whichever one holds t
 is the machine's own. So every change goes through ``LoopDisk.require_ours``, on the very descriptor that it then uses.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -201,7 +199,7 @@ class LoopDisk:
             with self.opened_probe() as probe:
                 os.write(probe, bytes(BLOCK))
                 os.fdatasync(probe)
-        except (OSError, NotOurDisk):
+        except OSError, NotOurDisk:
             return False
         return True
 

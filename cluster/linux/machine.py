@@ -1,7 +1,5 @@
 """All that the faults of a network need of a node: its address, and a way to run commands on it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from typing import Final, Protocol, runtime_checkable

@@ -8,8 +8,6 @@ Our rules are in two chains of their own. ``write`` replaces their whole content
 right already, so that the packet counters continue.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Final

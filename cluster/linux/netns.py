@@ -5,8 +5,6 @@ in the namespace in which it was created, but this process can use it anywhere. 
 to another is tested without any program in the node's image.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes
@@ -17,13 +15,11 @@ import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, CommandResult
 from quorumquake.cluster.linux.process import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
-
-T = TypeVar("T")
 
 # The package of a program on Debian, and on RHEL.
 PACKAGES: Final = {
@@ -171,7 +167,7 @@ def _run_here(command: Sequence[str]) -> CommandResult:
     return CommandResult(ran.returncode, ran.stdout, ran.stderr)
 
 
-def _in_thread(work: Callable[[], T]) -> T:
+def _in_thread[T](work: Callable[[], T]) -> T:
     """Run ``work`` in a new thread that does nothing else, because it may stay in another namespace."""
     with ThreadPoolExecutor(1) as thread:
         return thread.submit(work).result()

@@ -5,8 +5,6 @@ repeated. A cancelled call leaves the nodes in the state before or after it, and
 ``clear`` and ``residue`` start from the state of the nodes, so they find the faults of other programs, too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The faults that should be in force on a network, and what they mean for each link. It touches no node."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from itertools import product
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds out which faults of the network the kernel and the programs of a machine support, by trying them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

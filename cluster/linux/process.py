@@ -3,8 +3,6 @@
 This is our own code, because psutil reports no cgroups, capabilities or pending signals.
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Measures a server through ``/proc``, which costs the server no time. Without root, only some numbers can be read."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

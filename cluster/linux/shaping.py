@@ -8,8 +8,6 @@ To limit single links, htb sorts the packets by their destination, and each such
 Loss is the task of ``netfilter.py``, which works in both directions, counts, and is available on every machine.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final

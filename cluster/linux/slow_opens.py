@@ -1,7 +1,5 @@
 """Delays each ``open`` on one mount, by fanotify. The kernel ends the delay when this process ends."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

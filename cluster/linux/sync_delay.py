@@ -8,8 +8,6 @@ without a delay the process runs only its own code.
 Go has already told its scheduler that the thread may block, so other goroutines and the garbage collector go on.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -3,8 +3,6 @@
 The kernel lets the thread go on when its tracer ends, so not even a harness that is killed leaves one standing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import threading
@@ -86,7 +84,7 @@ def _trace(pid: int, tids: Sequence[int], wait: Callable[[], object]) -> bool:
         has_stood = all(_field(pid, tid, "State") == "t" for tid in tids)
         for tid in tids:
             ptrace.detach(tid)
-    except (ProcessLookupError, PermissionError):  # one has ended, or has another tracer
+    except ProcessLookupError, PermissionError:  # one has ended, or has another tracer
         return False
     return has_stood
 

@@ -1,7 +1,5 @@
 """Limits how often the processes of a control group may write to a device. The limit ends with the group."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

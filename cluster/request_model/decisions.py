@@ -1,7 +1,5 @@
 """The calls that commit a transaction, roll it back, or find out its status."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from quorumquake.cluster.request_model.records import (

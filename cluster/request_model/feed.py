@@ -1,7 +1,5 @@
 """The change feed. Its live rows come from comparing each key before and after a request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Flashback, which writes the values of an old version again."""
 
-from __future__ import annotations
-
 from quorumquake.cluster.request_model.decisions import Decisions
 from quorumquake.cluster.request_model.records import Lock, ModelPanic, Write
 from quorumquake.harness.records.fuzz.requests import Message

@@ -1,7 +1,5 @@
 """Pessimistic locks, and the requests that wait for them."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import NamedTuple
 

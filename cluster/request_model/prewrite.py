@@ -1,7 +1,5 @@
 """Prewrites, with async and one-phase commit, and the flushes of pipelined transactions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

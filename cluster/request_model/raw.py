@@ -1,7 +1,5 @@
 """The raw calls. Their keys lie in a region of their own, which no event changes."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorumquake.cluster.request_model.records import Records, message

@@ -1,7 +1,5 @@
 """The transactional calls that only read."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from quorumquake.cluster.request_model.records import (

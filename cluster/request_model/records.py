@@ -1,7 +1,5 @@
 """The locks and write records of each key, and the state that all calls share."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec import Struct

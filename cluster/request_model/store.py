@@ -1,7 +1,5 @@
 """The whole model: it passes each call to its method, and plays the events of the store."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The client of the simulated cluster: implements ``Store``, ``Txn`` and ``Snapshot`` of ``cluster.api``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom

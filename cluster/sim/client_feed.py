@@ -1,7 +1,5 @@
 """The client's side of the change feed. ``feed`` has the server's side."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Locks from the client's side: resolving those of other transactions, and holding those of a pessimistic one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from math import isqrt
 from typing import Any, Final

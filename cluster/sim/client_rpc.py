@@ -5,14 +5,12 @@ for each call. All requests are idempotent, so retrying is safe. A request witho
 not: ``Budget.unanswered`` keeps track of that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar, get_args
+from typing import Any, Final, get_args
 
 from msgspec import Struct
 
@@ -25,8 +23,6 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.system.aio import shield
-
-T = TypeVar("T")
 
 RPC_TIMEOUT_NS: Final = 2 * SECOND
 CALL_BUDGET_NS: Final = 8 * SECOND
@@ -399,11 +395,11 @@ class ClusterConnection:
         if not self.closed:
             self._start(_best_effort(work, args), until_closed=True)
 
-    async def to_the_end(self, work: Coroutine[Any, Any, T]) -> T:
+    async def to_the_end[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of ``work``. It goes on if the caller is cancelled, or the client closed."""
         return await shield(self._start(work, until_closed=False))
 
-    def _start(self, work: Coroutine[Any, Any, T], *, until_closed: bool) -> asyncio.Task[T]:
+    def _start[T](self, work: Coroutine[Any, Any, T], *, until_closed: bool) -> asyncio.Task[T]:
         task = self.loop.create_task(work)
         self._background[task] = until_closed
         task.add_done_callback(self._ended)

@@ -4,12 +4,10 @@ It starts with one region for each range between the split keys. Each region has
 that all servers take part from the beginning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.api import (
     ABILITIES,
@@ -48,8 +46,6 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.records.stalls.bound import Timers
-
-T = TypeVar("T")
 
 PD_NAMES: Final = ("pd1", "pd2", "pd3")
 REPLICAS: Final = 3
@@ -109,7 +105,7 @@ class SimCluster:
         """How often each rare situation, such as a rolled-back merge, has occurred, by its name in ``STATES``."""
         return self._network.reached
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine in this cluster's virtual time."""
         with planted(BUGS[name] for name in sorted(self._bugs)):
             return self._loop.run_until_complete(main)

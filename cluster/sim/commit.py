@@ -22,8 +22,6 @@ proves that a key can never be prewritten. Otherwise it is Undetermined, and the
 that cannot choose a commit_ts locks the keys as in the first phase of two, and the client continues from there.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.api import CommitMode

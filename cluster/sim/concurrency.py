@@ -5,8 +5,6 @@ they choose it above ``max_ts``, the highest timestamp that they have seen in a 
 read finds it in the data. So a memory lock stands for it, and a read that should see the commit waits there.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from quorumquake.cluster.sim import wire

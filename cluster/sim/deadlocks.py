@@ -1,7 +1,5 @@
 """Finds deadlocks of pessimistic transactions, as the detector of TiKV does. No fault affects this one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -1,7 +1,5 @@
 """The lookout of the simulated cluster. It reads the servers' memory, so it sends no message and takes no time."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 

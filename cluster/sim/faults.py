@@ -1,7 +1,5 @@
 """Faults of the simulated cluster. Each fault, and its removal, is verified by a measurement."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import product
 from typing import Any, Final

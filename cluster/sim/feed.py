@@ -9,8 +9,6 @@ A stream of gRPC has no gaps, but the simulated network loses messages. So the c
 message until a poll acknowledges it. A server without subscriptions sets no timer and draws no random number.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Final
 

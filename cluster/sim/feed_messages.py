@@ -1,7 +1,5 @@
 """Messages between a subscriber of the change feed and a TiKV server. They must not change after sending."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 As in TiKV, locks and records that change no value have no row, and a ``commit`` repeats only a short value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from quorumquake.cluster.api.feed import FeedRow

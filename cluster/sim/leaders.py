@@ -4,8 +4,6 @@ Requests go over the network, like those of pd-ctl, and the servers answer them.
 each method then waits until the effect is visible.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final

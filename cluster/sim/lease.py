@@ -9,8 +9,6 @@ Read index: without a lease, a read waits until a quorum has replied to a messag
 thesis, section 6.4).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 

@@ -5,8 +5,6 @@ library has imported them by name. They recognise the tasks of the service by a 
 keeps the real ones. What cannot be simulated, such as threads and connections, ends the run with a sentence.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import socket

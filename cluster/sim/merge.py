@@ -15,8 +15,6 @@ over, and loading it removes their replicas in the same step. A removed replica 
 vote for a replica that has not heard of the merge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """What a run on the simulated cluster reached. The servers only count, so the history is the same without it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -8,8 +8,6 @@ An undo journal keeps the changes since the last flush. A killed store returns t
 log again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Container
 from operator import attrgetter

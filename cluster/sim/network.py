@@ -4,8 +4,6 @@ A link keeps the order of its messages, as a TCP connection does. It drops a mes
 sent or when it would arrive. Each link draws from its own random stream.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection
 from itertools import count

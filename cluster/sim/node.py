@@ -4,8 +4,6 @@ Everything that happens on a node goes through ``run`` or ``after``. So a dead n
 after it resumes, and a restarted process does not see timers of its previous life.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ a deposed leader that is paused or cut off never serves beside the next one: tha
 expired. Each new leader learns the regions from the heartbeats of the TiKV servers.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Sequence
 from functools import partial

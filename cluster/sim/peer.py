@@ -6,8 +6,6 @@ region's version is checked three times: when the command arrives, when it is ev
 Followers serve only reads that ask for it (``replica_reads``).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ the changes to every replica. All commands are idempotent, because a client that
 code follows TiKV's ``src/storage/txn``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final

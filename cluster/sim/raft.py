@@ -6,8 +6,6 @@ module has the member: its role and term, its messages, and the application of c
 reads) and ``raft_log`` (the disk).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Protocol

@@ -6,8 +6,6 @@ because it does not know what it heard before. The second rule is stricter than 
 depose a leader whose lease is still valid.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

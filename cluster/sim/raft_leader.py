@@ -4,8 +4,6 @@ The leader sends entries to a follower without waiting for earlier ones, and cou
 disk. It finds lost messages by the replies to its heartbeats. All of this state is discarded when the term ends.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final

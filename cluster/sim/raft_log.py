@@ -4,8 +4,6 @@ Every write appends a record to a write-ahead log. An fsync makes all records du
 requested. Replacing entries is such a record too: until it is synced, a kill restores the old entries.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ messages: a read index needs a reply to a message that was sent after the read a
 at sending, in nanoseconds: its lease starts there.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

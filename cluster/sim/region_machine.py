@@ -7,8 +7,6 @@ data of both regions, so that a restart never applies it twice.
 ``merge`` describes how two regions merge.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final, Protocol

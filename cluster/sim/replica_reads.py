@@ -16,8 +16,6 @@ last entry that it has applied. A replica uses the timestamp once it has applied
 A leader begins when a replica reports that it could not serve a stale read. Regions without stale reads cost nothing.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 

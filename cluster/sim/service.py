@@ -5,8 +5,6 @@ client gives up. The response arrives when it is sent, not when the background t
 killed: then all its tasks, connections and modules are gone, and a new one starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -1,7 +1,5 @@
 """Reads of the simulated client at one timestamp: implements ``Snapshot`` of ``cluster.api``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

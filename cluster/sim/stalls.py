@@ -3,8 +3,6 @@
 Commands travel through the network. What a real server reveals on its status port is read from its memory.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Sequence
 from typing import Any, Final

@@ -3,8 +3,6 @@
 ``Network.reached`` has the counts. To add a state, add it here, and count it where the cluster reaches it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 STATES: Final[dict[str, str]] = {}  # what each name means

@@ -1,7 +1,5 @@
 """A TiKV server: a process with a peer for each of its regions, one disk, and a connection to PD."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final

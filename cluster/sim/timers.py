@@ -1,7 +1,5 @@
 """The timers of the simulated servers, which follow ``--set`` as those of TiKV and PD do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 

@@ -3,8 +3,6 @@
 A timestamp is ``physical << 18 | logical``. The physical part is in milliseconds since 1970.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Literal
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ Vendors do not name models. A row has the model that follows from the source, wi
 a statement sees everything that was committed before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """An SQL database that is already running. The harness uses one table in it, and disturbs only its own clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -1,7 +1,5 @@
 """One interface over asyncpg and asyncmy. A connection never reconnects: that would lose its transaction silently."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from abc import ABC, abstractmethod

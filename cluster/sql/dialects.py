@@ -1,8 +1,6 @@
 """What differs between PostgreSQL, MySQL and TiDB: statements, error codes, and how a transaction gets its level."""
 # ruff: noqa: S608 (the statements contain only constants)
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Connections to MySQL, MariaDB and TiDB by asyncmy."""
 
-from __future__ import annotations
-
 import configparser
 import functools
 import logging
@@ -9,15 +7,13 @@ import os
 import ssl
 from collections.abc import Awaitable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.connections.proxy import Address
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password_of
 from quorumquake.harness.core.errors import UsageError
-
-T = TypeVar("T")
 
 _OFFERS_TLS: Final = 1 << 11  # among the capabilities of a MySQL server
 
@@ -68,7 +64,7 @@ def _read_option_file() -> dict[str, str]:
         parser.read_string("\n".join(map(str.strip, path.read_text("utf-8-sig").splitlines())))
     except OSError:
         return {}
-    except (configparser.Error, UnicodeDecodeError):  # their messages quote the line, which may have the password
+    except configparser.Error, UnicodeDecodeError:  # their messages quote the line, which may have the password
         raise UsageError(f"{path} is not an option file of MySQL in UTF-8, with a section such as [client]") from None
     options = parser.items("client") if parser.has_section("client") else []
     return {name: _option_value(value) for name, value in options if value}
@@ -103,7 +99,7 @@ def _tls_context(mode: str, authority: str | None, host: str) -> ssl.SSLContext 
     return context
 
 
-async def _by_asyncmy(call: Awaitable[T]) -> T:
+async def _by_asyncmy[T](call: Awaitable[T]) -> T:
     try:
         return await call
     except Exception as error:  # noqa: BLE001 (a broken socket causes errors of many classes)

@@ -3,8 +3,6 @@
 Each is honoured, or named as ignored, or refused. One that protects the connection is never ignored.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import re

@@ -1,22 +1,18 @@
 """Connections to PostgreSQL by asyncpg: to one of several hosts, directly or through a pooler."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
 import itertools
 import secrets
 from collections.abc import Awaitable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from quorumquake.cluster.connections.proxy import Address
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl, password_of
-
-T = TypeVar("T")
 
 NEXT_HOST_S: Final = 0.5  # without an answer, until the next host is tried as well
 SILENCE_S: Final = 5.0  # after which a server counts as frozen, if there is another one; a lock takes 2 s at most
@@ -118,7 +114,7 @@ class _Detour:
         return self._loop.create_connection(factory, *self._proxy, **options)
 
 
-async def _by_asyncpg(call: Awaitable[T]) -> T:
+async def _by_asyncpg[T](call: Awaitable[T]) -> T:
     try:
         return await call
     except Exception as error:  # noqa: BLE001 (a broken socket causes errors of many classes)
@@ -175,7 +171,7 @@ class _Postgresql(SqlConnection):
         await self._answer(self._raw.execute("COMMIT"))
         return result
 
-    async def _answer(self, call: Awaitable[T]) -> T:
+    async def _answer[T](self, call: Awaitable[T]) -> T:
         if self._silence_s is None:
             return await _by_asyncpg(call)
         try:

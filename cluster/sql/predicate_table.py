@@ -1,8 +1,6 @@
 """Runs the schedules of ``predicates`` in a second table, which has a secondary index."""
 # ruff: noqa: S608 (the statements contain only constants and integers)
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

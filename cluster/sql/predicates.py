@@ -5,8 +5,6 @@ and a statement begins when the one before it has ended. So no result depends on
 first. At the end, T3 reads what has been committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 

@@ -1,13 +1,11 @@
 """``cluster.api.Store`` over SQL: the connections of one client, and the level at which each transaction runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -22,8 +20,6 @@ from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.transactions import OneStatement, ReservedConnection, SeveralStatements, SqlTxn, sources_of
 from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl
 from quorumquake.harness.core.user_errors import OperationError
-
-T = TypeVar("T")
 
 NO_TIMESTAMPS: Final = "it needs the timestamps of TiKV, which SQL does not offer"
 RECONNECT_S: Final = 0.1  # after a failed attempt, so that clients do not flood a server that restarts
@@ -86,7 +82,7 @@ class SqlStore:
         level = self._dialect.safe_level if is_unprotected else self._session.level
         return await self._begin(Begin(level, locks, commit, read_from))
 
-    async def read_latest(self, body: Callable[[Txn], Awaitable[T]], read_from: ReadFrom = "leader") -> T:
+    async def read_latest[T](self, body: Callable[[Txn], Awaitable[T]], read_from: ReadFrom = "leader") -> T:
         """Run ``body`` in a transaction that only reads. This takes the place of ``snapshot(current_timestamp())``.
 
         At read committed, one statement is one snapshot, and several are not. So if the session compensates for such a
@@ -103,7 +99,7 @@ class SqlStore:
             how = how._replace(level=claims.REPEATABLE_READ)
         return await self.read(body, how)
 
-    async def read(self, body: Callable[[SqlTxn], Awaitable[T]], how: Begin, kind: type[SqlTxn] = SqlTxn) -> T:
+    async def read[T](self, body: Callable[[SqlTxn], Awaitable[T]], how: Begin, kind: type[SqlTxn] = SqlTxn) -> T:
         """Run ``body`` in a new transaction of the class ``kind``, commit, and return the body's result.
 
         PostgreSQL's serializable promises nothing about reads that are rolled back.

@@ -5,17 +5,13 @@ statement, so a COMMIT would apply the rest. After a deadlock it rolls back ever
 commit by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from quorumquake.cluster.api import CommitMode, ReadSource
 from quorumquake.cluster.api.errors import Aborted, KeyExists, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError
 from quorumquake.cluster.sql.dialects import Begin, SqlDialect
-
-T = TypeVar("T")
 
 
 class ReservedConnection(NamedTuple):
@@ -145,7 +141,7 @@ class SqlTxn:
             raise Undetermined("the transaction was lost without an error")
         return rows
 
-    async def _call(self, request: Callable[..., Awaitable[T]], *arguments: Any, may_commit: bool = False) -> T:
+    async def _call[T](self, request: Callable[..., Awaitable[T]], *arguments: Any, may_commit: bool = False) -> T:
         """Return the result of ``request(*arguments)``. If it fails, end the transaction and raise a StoreError.
 
         With ``may_commit``, an SQL error that does not prove an abort becomes ``Undetermined``.

@@ -1,7 +1,5 @@
 """How to connect to a cluster besides its address: with which certificates, and in which keyspace."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 The client library would only retry until its time limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Applies the user's priorities and placement rules to a new cluster: who leads PD, and where the replicas are."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

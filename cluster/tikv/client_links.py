@@ -3,8 +3,6 @@
 Only the clients use the proxy. So the harness still reaches a node that they have lost, and a fault ends with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """PD and TiKV on any hosts."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Compression makes sparse and preallocated files small. An archive may come from 
 it is, but only its plain files and folders under new headers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import shutil

@@ -1,7 +1,5 @@
 """The lookout of a real cluster. It has its own connections to PD and to the status ports, with short timeouts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,12 +1,10 @@
 """A cluster that is already running. It belongs to others, so the harness uses it but injects no faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.api import (
     ABILITIES,
@@ -40,8 +38,6 @@ from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.system.aio import run_in_real_time
-
-T = TypeVar("T")
 
 REASON: Final = "quorumquake does not change a cluster that it did not start"
 _PD_TIMEOUT_S: Final = 2.0
@@ -81,7 +77,7 @@ class ExternalCluster:
         self._stores: list[Store] = []
         self._facts: dict[str, Any] = {}
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine on a new event loop of the standard library. An interrupt cancels it."""
         return run_in_real_time(main)
 

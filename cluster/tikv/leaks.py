@@ -1,7 +1,5 @@
 """Reads what the stores of a cluster in Docker use, and what they hold once they are idle. It judges nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -3,8 +3,6 @@
 The Go program makes up the data and lists these regions; see ``cluster/go/backups/preload.go``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence

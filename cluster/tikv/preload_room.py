@@ -1,7 +1,5 @@
 """How many regions a preload has, and whether the machine and the stores have room for it."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How the servers of PD and TiKV start and crash."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A request is no way to find out: an old store may ignore it, end, or never answe
 the sources at the tag of each release from ``OLDEST`` on. ``checkers/shipped/findings.toml`` has the known bugs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """``Probes`` on a real cluster. A Go process sends the requests; this module turns names into addresses and back."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence

@@ -6,8 +6,6 @@ waits until a member of PD has loaded the regions, or leaders have returned to a
 if the leaders do not move in time; the evidence says what was left.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Mapping

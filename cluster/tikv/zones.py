@@ -1,7 +1,5 @@
 """Puts a real cluster into zones: labels and placement rules in PD, and measured round trips between the nodes."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Which faults a cluster in Docker supports, and why it lacks the others."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from functools import cached_property

@@ -1,13 +1,11 @@
 """Starts and stops a TiKV in Docker, which is created for one run or kept for several."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 from collections.abc import Coroutine, Iterator, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -34,8 +32,6 @@ from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.aio import real_time_runner
-
-T = TypeVar("T")
 
 
 class DockerCluster(ClusterWithAbilities):
@@ -111,7 +107,7 @@ class DockerCluster(ClusterWithAbilities):
             raise UsageError(f"the cluster {name!r} is incomplete: remove it with `quorumquake cluster down {name}`")
         return DockerCluster.on(engine, layout, "existing", client)
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine. Outside ``postpone_stop``, then remove the cluster if it was created for this run."""
         if self._runner is not None:
             return self._runner.run(main)

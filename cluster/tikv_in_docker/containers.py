@@ -1,7 +1,5 @@
 """Creates, replaces and removes the containers of the nodes, each with its configuration."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence

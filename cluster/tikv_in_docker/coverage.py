@@ -1,7 +1,5 @@
 """Measures which changed lines the stores in Docker run. It uses only the engine's API, so it needs no root."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import struct
@@ -50,7 +48,7 @@ def find_changed_code(diff: Diff, image: str) -> ChangedCode:
             functions = changed_functions(diff, found, image)
         except UnreadableCounters as error:
             return ChangedCode(image, why_unmeasured=str(error))
-        except (IndexError, struct.error, zlib.error):
+        except IndexError, struct.error, zlib.error:
             return ChangedCode(image, why_unmeasured="the coverage map of the build is damaged")
         uncounted = crates_without_counters(diff, found, program.section(".rodata"))
     return ChangedCode(image, functions, CounterFile(name, found.counters_at, found.counters), "", uncounted)

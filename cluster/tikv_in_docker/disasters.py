@@ -3,8 +3,6 @@
 Only a cluster that exists for one run may get here: nothing is undone, except by its removal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

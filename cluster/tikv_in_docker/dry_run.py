@@ -1,7 +1,5 @@
 """A new cluster in Docker that can only be planned, for ``--dry-run`` on a machine without an engine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final

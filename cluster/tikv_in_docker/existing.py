@@ -1,7 +1,5 @@
 """Interprets a cluster that was found in a Docker engine."""
 
-from __future__ import annotations
-
 import contextlib
 
 import msgspec

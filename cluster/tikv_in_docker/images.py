@@ -1,7 +1,5 @@
 """Makes images of the PD and TiKV that the user has built. Servers are named by their roles, ``pd`` and ``tikv``."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Copies the data of PD and TiKV out of their containers. It uses only the engine's API, so it needs no root."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection
 from functools import partial

@@ -4,8 +4,6 @@ The nodes get their old addresses, because PD's members find each other by those
 messages leaves no trace there: the stores knew it only as a proxy in their environment.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 from collections.abc import Sequence

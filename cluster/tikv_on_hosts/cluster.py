@@ -1,11 +1,9 @@
 """A cluster that runs already, together with the nodes of a hosts file, which faults may touch."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -23,8 +21,6 @@ from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit
-
-T = TypeVar("T")
 
 OWN_FAULT: Final = "own_fault"
 _OF_REGIONS: Final = ("transfer_region_leader", "split_region", "merge_region")
@@ -76,7 +72,7 @@ class ClusterWithHosts:
     def _inventory_of(self, file: HostsFile, profile: ServerProfile | None) -> Inventory:
         return Inventory(file, self._path, profile)
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine to its end with the wrapped cluster's ``run``, and return its result."""
         return self._cluster.run(main)
 

@@ -1,7 +1,5 @@
 """TiKV under TiDB Operator: a cluster with hosts whose nodes are found by their labels (docs/how-to/kubernetes.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

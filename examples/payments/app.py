@@ -6,8 +6,6 @@ It connects to the cluster at ``PD`` (pd://127.0.0.1:2379) with the client libra
 be used). The same code runs in the simulation of quorumquake, see docs/how-to/services.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable

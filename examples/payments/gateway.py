@@ -1,7 +1,5 @@
 """The gateway: it accepts only requests with a valid token, and at most so many in any second."""
 
-from __future__ import annotations
-
 import jwt
 from fastapi import HTTPException, Request
 from limits.aio.storage import MemoryStorage

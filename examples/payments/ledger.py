@@ -1,15 +1,11 @@
 """The accounts and payments in TiKV. Each method is one transaction."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from quorumquake import Store, Txn
-
-T = TypeVar("T")
 
 PREFIX = b"payments/"
 END = b"payments0"  # "0" follows "/"
@@ -102,7 +98,7 @@ class Ledger:
             start = pairs[-1][0] + b"\0"
         return found
 
-    async def transact(self, work: Callable[[Txn], Awaitable[T]]) -> T:
+    async def transact[T](self, work: Callable[[Txn], Awaitable[T]]) -> T:
         """Carry out a transaction and commit it."""
         txn = await self._store.begin("pessimistic")
         try:

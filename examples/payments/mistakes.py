@@ -1,7 +1,5 @@
 """The payment system with mistakes that real ones have had. Each application has one of them."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from typing import Any

@@ -1,19 +1,15 @@
 """The payments: freeze the amount, then confirm the payment. What a crash has interrupted is cancelled later."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from circuitbreaker import CircuitBreaker
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_random_exponential
 
 from examples.payments.ledger import CANCELLED, CONFIRMED, Ledger
 from quorumquake import StoreError, Unavailable
-
-T = TypeVar("T")
 
 DEADLINE_S = 3.0  # for a step with all its retries
 RECOVERY_S = 5.0  # how often payments are looked for that a crashed process has left behind
@@ -46,7 +42,7 @@ class Payments:
             raise Refused(f"the payment was {done['state']}")
         return done
 
-    async def step(self, transaction: Callable[..., Awaitable[T]], *args: Any) -> T:
+    async def step[T](self, transaction: Callable[..., Awaitable[T]], *args: Any) -> T:
         """Carry out a transaction, again if it failed. That is safe: each looks first at what has happened already."""
         retrying = AsyncRetrying(
             retry=retry_if_exception_type(StoreError),

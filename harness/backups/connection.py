@@ -1,7 +1,5 @@
 """What all parts of the coordinator share: its Go process, its record and the clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final

@@ -1,12 +1,10 @@
 """The coordinator of a run's backups, from a first snapshot to a last restore. It judges nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 from quorumquake.cluster.api import Faults
 from quorumquake.harness.backups.connection import WORK_S, CallFailed, Connection, Unsupported
@@ -20,8 +18,6 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.records.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.system.aio import retry
 from quorumquake.nemesis.churn import attempt
-
-T = TypeVar("T")
 
 _NO_READS: Final = 2**63  # the clients record the reads from this timestamp on
 _TICK_S: Final = 1.0
@@ -161,7 +157,7 @@ class Coordinator:
         self._record.add(Complete())
 
 
-async def _insist(step: Callable[[], Awaitable[T]], purpose: str) -> T:
+async def _insist[T](step: Callable[[], Awaitable[T]], purpose: str) -> T:
     try:
         return await retry(step, CallFailed, _RETRY_S, _TICK_S, lambda error: isinstance(error, Unsupported))
     except CallFailed as error:

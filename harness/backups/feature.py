@@ -1,7 +1,5 @@
 """Joins the coordinator, the clients' record, the checker and the report of ``--backups`` to a run."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Ingests files with new keys into a range of their own, whose regions split, move and merge meanwhile."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from typing import Final

@@ -1,7 +1,5 @@
 """Drives the task of the log backup, as TiDB does, and replaces it, as an operator does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NoReturn

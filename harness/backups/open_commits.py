@@ -1,7 +1,5 @@
 """Asks the stores about commits whose outcome no client has learned, before garbage collection erases the answer."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Final

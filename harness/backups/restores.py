@@ -1,7 +1,5 @@
 """Takes a full backup and its increments, restores them with the log up to a drawn point, and begins again."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Iterator

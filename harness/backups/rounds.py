@@ -1,7 +1,5 @@
 """Rounds with ``--backups``, for a search that does not have this option in all its rounds."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Final

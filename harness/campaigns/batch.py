@@ -1,7 +1,5 @@
 """Carries out a list of trials, several at a time, and publishes their outcomes."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Executor

@@ -1,7 +1,5 @@
 """Decides how many clusters run side by side on a Docker engine, and gives each its cores, memory and subnet."""
 
-from __future__ import annotations
-
 import ipaddress
 import math
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Measures Docker engines for ``--jobs``, shows their plans, and makes a worker of each job."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The loop of every campaign: gives trials to workers until a limit or a signal ends it, and saves the tally."""
 
-from __future__ import annotations
-
 import math
 import time
 from abc import ABC, abstractmethod
@@ -9,14 +7,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from enum import Enum, auto
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.workers import TICK_S, Worker
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError
 from quorumquake.reports.terminal.console import say
-
-R = TypeVar("R")
 
 _SAVE_EVERY_S: Final = 1.0
 
@@ -44,7 +40,7 @@ class WorkerFailure(EnvironmentFailure):
     """A worker has failed, so the loop must give it no further trial."""
 
 
-class Source(ABC, Generic[R]):
+class Source[R](ABC):
     """A command's part of a campaign: it draws the trials, and records their outcomes of the type ``R``.
 
     Attributes:
@@ -69,11 +65,11 @@ class Source(ABC, Generic[R]):
         is_ours = isinstance(error, QuorumquakeError)
         raise WorkerFailure(str(error) if is_ours else f"a worker cannot carry out a run: {error}")
 
-    def save(self) -> None:
+    def save(self) -> None:  # noqa: B027 (a source need not have a tally)
         """Write the tally from which a later command can continue."""
 
 
-def carry_out(
+def carry_out[R](
     source: Source[R],
     workers: Sequence[Worker],
     limits: Limits = UNLIMITED,
@@ -87,12 +83,14 @@ def carry_out(
     return _Loop(source, workers, limits, must_stop).run()
 
 
-def each_result(tasks: Sequence[Callable[[], R]], workers: Sequence[Worker], on_end: Callable[[int, R], None]) -> bool:
+def each_result[R](
+    tasks: Sequence[Callable[[], R]], workers: Sequence[Worker], on_end: Callable[[int, R], None]
+) -> bool:
     """Call ``on_end`` with the position and the result of each task when it ends. Return whether a signal came."""
     return carry_out(Listed(tasks, on_end), workers)
 
 
-class Listed(Source[R]):
+class Listed[R](Source[R]):
     """Trials that are known from the start. ``on_end`` gets the position and the outcome of each."""
 
     def __init__(self, tasks: Iterable[Callable[[], R]], on_end: Callable[[int, R], None]) -> None:
@@ -111,7 +109,7 @@ class Listed(Source[R]):
         return Counted.ENDED
 
 
-class _Loop(Generic[R]):
+class _Loop[R]:
     def __init__(
         self, source: Source[R], workers: Sequence[Worker], limits: Limits, must_stop: Callable[[], bool]
     ) -> None:

@@ -1,7 +1,5 @@
 """Writes the files that the user asked for, so that a failure to write one hides no verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code

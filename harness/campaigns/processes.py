@@ -7,8 +7,6 @@ answer. A signal interrupts no code: it sets an event, which the threads check t
 This is our own code, because pebble and loky leave a run going, with its faults, if this program is killed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os
@@ -24,14 +22,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from types import FrameType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.harness.system.children import Child, Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
 from quorumquake.harness.system.slot import InSlot, Slot
 from quorumquake.reports.terminal.console import say
-
-R = TypeVar("R")
 
 _PATIENCE_S: Final = 7.0
 _LIMIT_S: Final = 60  # from a signal until SIGALRM ends the program, which may be blocked on its output
@@ -97,7 +93,7 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S, jobs: int = 1
         _announcing.release()
 
 
-def call_in_process(stop: threading.Event, fn: Callable[..., R], *args: Any) -> R:
+def call_in_process[R](stop: threading.Event, fn: Callable[..., R], *args: Any) -> R:
     """Call ``fn(*args)`` in a new process, and wait for its result. Any thread may do this.
 
     Setting ``stop`` stops a run in that process as a signal would. The run may take any time to remove its faults.
@@ -114,7 +110,7 @@ class _ProcessExecutor(ThreadPoolExecutor):
         self._idle: dict[Slot | None, list[Child]] = {}  # a process never leaves its slot
         self._is_closing = False
 
-    def submit(self, fn: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
+    def submit[R](self, fn: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
         """Let a process call ``fn``. It must be importable, and everything must be picklable."""
         return super().submit(self._carry_out, fn, *args, **kwargs)
 
@@ -130,7 +126,7 @@ class _ProcessExecutor(ThreadPoolExecutor):
     def _must_stop(self) -> bool:
         return self._is_closing or self._stop.is_set()
 
-    def _carry_out(self, fn: Callable[..., R], *args: Any, **kwargs: Any) -> R:
+    def _carry_out[R](self, fn: Callable[..., R], *args: Any, **kwargs: Any) -> R:
         if self._must_stop():
             raise KeyboardInterrupt
         task = pickle.dumps((fn, args, kwargs))

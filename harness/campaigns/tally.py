@@ -1,13 +1,11 @@
 """The tally: the state that every search saves in its folder, so that ``--resume`` can continue the search."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -51,9 +49,6 @@ class Tally(msgspec.Struct):
     drawn: Count = 0
 
 
-T = TypeVar("T", bound=Tally)
-
-
 class _Kind(msgspec.Struct):
     seed: int  # required, so that the tally of ``soak``, which has no seed, does not match
     search: str = ROUNDS
@@ -86,7 +81,7 @@ def search_folder_at(path: Path) -> Path | None:
     return folder if is_search and any((folder / name).is_file() for name in (TALLY, FUZZ_RESULT)) else None
 
 
-def read_tally(folder: Path, type_: type[T]) -> T:
+def read_tally[T: Tally](folder: Path, type_: type[T]) -> T:
     """Read the tally in the folder of a search. Raise a UsageError if it is missing or damaged."""
     tally = TALLY_FILE.read(folder / TALLY, type_)
     if tally is None and (folder / FUZZ_RESULT).exists():
@@ -107,7 +102,7 @@ def with_release(given: Mapping[str, Any]) -> dict[str, Any]:
     return {"version": SERVERS["version"].default, **given} if has_servers else dict(given)
 
 
-def continued(
+def continued[T: Tally](
     folder: Path, type_: type[T], fixed: Mapping[str, Option], typed: Mapping[str, Any], workload: str | None = None
 ) -> T:
     """Read a tally for ``--resume``, with the options in ``fixed`` as the search had them.

@@ -1,7 +1,5 @@
 """A trial is a run, or programs of ``fuzz`` on a cluster. Every trial, even a failed one, returns an outcome."""
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections import Counter

@@ -1,7 +1,5 @@
 """Where the trials of a campaign take place: in processes on this machine, or on the workers of a dask scheduler."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math
@@ -12,15 +10,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import BrokenExecutor, CancelledError, Executor, Future, wait
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.harness.campaigns.processes import call_in_process, is_stopping, processes
 from quorumquake.harness.config.option_types import MOST_JOBS
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.harness.system.slot import InSlot, Slot
-
-R = TypeVar("R")
 
 TICK_S: Final = 0.2
 MANY: Final = max(50, 2 * (os.cpu_count() or 1))  # tasks for an executor that decides itself how many run at a time
@@ -56,11 +52,11 @@ class Worker:
         """The name of the worker in messages."""
         return self.address
 
-    def submit(self, task: Callable[[], R]) -> Future[R]:
+    def submit[R](self, task: Callable[[], R]) -> Future[R]:
         """Begin a task, which must be picklable. Raises EnvironmentFailure if the worker has disappeared."""
         return self._executor.submit(task)
 
-    def poll(self, future: Future[R]) -> R | None:
+    def poll[R](self, future: Future[R]) -> R | None:
         """Return the result of a task or raise its error; return None while it runs.
 
         Raises:
@@ -72,7 +68,7 @@ class Worker:
         except BrokenExecutor:
             raise ProcessKilled("the process of the run was killed, perhaps because the memory was full") from None
 
-    def result(self, future: Future[R]) -> R:
+    def result[R](self, future: Future[R]) -> R:
         """Wait for the result of a task. Raises like ``poll``."""
         while (result := self.poll(future)) is None:
             wait([future], TICK_S)
@@ -85,7 +81,7 @@ class ThisThread(Worker):
     def __init__(self) -> None:
         super().__init__(Executor())
 
-    def submit(self, task: Callable[[], R]) -> Future[R]:
+    def submit[R](self, task: Callable[[], R]) -> Future[R]:
         """Carry out the task, and return its result in a future. Its errors propagate."""
         future: Future[R] = Future()
         future.set_result(task())
@@ -106,11 +102,11 @@ class SlotWorker(Worker):
         """The name of the job in messages."""
         return " on ".join(filter(None, (f"the job in {self._slot.subnet}", self.address)))
 
-    def submit(self, task: Callable[[], R]) -> Future[R]:
+    def submit[R](self, task: Callable[[], R]) -> Future[R]:
         """Begin a task in the slot."""
         return self._machine.submit(InSlot(self._slot, task))
 
-    def poll(self, future: Future[R]) -> R | None:
+    def poll[R](self, future: Future[R]) -> R | None:
         """Return the result of a task or raise its error, as the machine does."""
         return self._machine.poll(future)
 
@@ -122,13 +118,13 @@ class _DaskPool(Worker):
         super().__init__(executor, capacity)
         self._no_scheduler = f"the scheduler {scheduler} has disappeared"
 
-    def submit(self, task: Callable[[], R]) -> Future[R]:
+    def submit[R](self, task: Callable[[], R]) -> Future[R]:
         try:
             return self._executor.submit(_call, task)
         except Exception:  # noqa: BLE001 (dask has several errors for a closed connection)
             raise EnvironmentFailure(self._no_scheduler) from None
 
-    def poll(self, future: Future[R]) -> R | None:
+    def poll[R](self, future: Future[R]) -> R | None:
         if not future.done():
             self._check_running_task()
         try:
@@ -155,7 +151,7 @@ class _DaskMachine(_DaskPool):
         self._token = secrets.token_hex(8)
         self._next_check = 0.0
 
-    def submit(self, task: Callable[[], R]) -> Future[R]:
+    def submit[R](self, task: Callable[[], R]) -> Future[R]:
         token = self._token
         return super().submit(lambda: _in_new_process(token, task))
 
@@ -184,11 +180,11 @@ class _Stopped(Exception):
     """Replaces a KeyboardInterrupt in a worker of dask, because a KeyboardInterrupt would end the worker."""
 
 
-def _call(task: Callable[[], R]) -> R:
+def _call[R](task: Callable[[], R]) -> R:
     return task()
 
 
-def _in_new_process(token: str, task: Callable[[], R]) -> R:
+def _in_new_process[R](token: str, task: Callable[[], R]) -> R:
     """In a worker of dask, carry out a task in a new process: a real run needs the main thread, for its signals."""
     try:
         return call_in_process(_stops.setdefault(token, threading.Event()), task)

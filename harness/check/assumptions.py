@@ -1,7 +1,5 @@
 """Finds the moment from which TiKV owes a run no rule and no clean-up."""
 
-from __future__ import annotations
-
 import math
 
 from quorumquake.harness.history.faults import faults_of

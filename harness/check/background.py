@@ -1,7 +1,5 @@
 """Checks epochs in another process, one after the other, while the run goes on."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -1,7 +1,5 @@
 """Reads a history of transactions, and returns its dependency graph."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

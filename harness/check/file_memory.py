@@ -1,7 +1,5 @@
 """Estimates the peak memory of checking or converting a history that has no run folder; see ``memory_estimate``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 
@@ -43,7 +41,7 @@ def _head(source: Source, columns: Mapping[str, str] | None) -> Source | None:
     head = Source.of(text[: text.rfind(b"\n")], source.name)  # without a line break, a record may be incomplete
     try:
         return with_meaning(_readable, head, Given(columns))
-    except (UsageError, OSError):  # the reader of the whole file reports it
+    except UsageError, OSError:  # the reader of the whole file reports it
         return None
 
 

@@ -1,7 +1,5 @@
 """Judges a history that has no run folder, such as that of another tool. ``one_history.py`` checks those of runs."""
 
-from __future__ import annotations
-
 import functools
 import math
 from collections.abc import Callable, Mapping, Sequence

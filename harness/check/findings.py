@@ -1,7 +1,5 @@
 """Turns the results of a run into findings, and decides which anomalies are of the same sort."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

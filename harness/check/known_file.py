@@ -1,7 +1,5 @@
 """Reads the file of accepted anomalies, and drafts its entries from a run."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Mapping, Sequence

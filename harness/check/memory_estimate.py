@@ -4,8 +4,6 @@ An estimate never refuses a file. The figures are bytes beyond what the command 
 and the default models. ``benchmarks/bench_memory.py`` compares them with measurements.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

@@ -1,7 +1,5 @@
 """Adds up the results of the epochs of a run. Its memory does not grow with their number."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final

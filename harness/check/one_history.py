@@ -1,7 +1,5 @@
 """Checks one history of a run. This is the only place that assembles the checkers of the workload and the features."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence

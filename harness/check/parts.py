@@ -1,7 +1,5 @@
 """The outcome of an epoch, which its folder keeps, and the history of a run with epochs."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import zlib

@@ -1,7 +1,5 @@
 """The ways to read a history file of another tool. Its verdict is known only if all of them give the same one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Collects what the proofs of the shipped findings need of a run."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

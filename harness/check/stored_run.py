@@ -1,7 +1,5 @@
 """Reads and writes what a run folder says of its run: the spec, the results and the history."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Mapping
 from pathlib import Path

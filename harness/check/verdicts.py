@@ -1,7 +1,5 @@
 """Runs checkers on a history, and merges their verdicts into ``Results``. Runs and files share these steps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Checks a stored run: each of its parts, and what only the whole can show."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Sequence

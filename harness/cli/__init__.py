@@ -4,8 +4,6 @@ Exit code 1 means that the tested system broke a promise. Python itself also end
 catches. So ``main`` catches everything, and only the standard library is imported before.
 """
 
-from __future__ import annotations
-
 import gc
 import io
 import os

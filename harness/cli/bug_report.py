@@ -1,7 +1,5 @@
 """``quorumquake bug-report``: writes the text and the archive of an issue. It sends nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What all commands of click need: options from the rows of the table, and the module that does their work."""
 
-from __future__ import annotations
-
 import functools
 import importlib
 import os

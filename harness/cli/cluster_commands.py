@@ -1,7 +1,5 @@
 """The commands of ``quorumquake cluster``, for clusters in Docker that outlive a run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

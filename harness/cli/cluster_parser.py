@@ -1,7 +1,5 @@
 """Parses the commands of ``quorumquake cluster``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The commands that carry out one run or start from its folder, and ``list``."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext

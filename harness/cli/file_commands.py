@@ -1,7 +1,5 @@
 """Checks and converts histories that have no run folder, such as those of other tools."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

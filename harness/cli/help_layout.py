@@ -1,7 +1,5 @@
 """The layout of the help: commands by task, options by topic and by kind of cluster, and the screen of ``-h``."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import textwrap

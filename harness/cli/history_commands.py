@@ -3,8 +3,6 @@
 ``check`` judges run folders and history files, each in a child process with limits, and prints the verdicts.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import signal
@@ -14,7 +12,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -54,8 +52,6 @@ from quorumquake.reports.terminal.console import say, show
 _DRILLS: Final = "drill.checking"
 FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories
 
-Options = TypeVar("Options", bound=HistoryOptions)
-
 
 class _CheckMessage(msgspec.Struct):
     """A message from the child process: intermediate results, or the outcome.
@@ -73,7 +69,7 @@ class _CheckMessage(msgspec.Struct):
     code: int = -1
 
 
-def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
+def history_options[Options: HistoryOptions](table: type[Options], typed: dict[str, Any]) -> Options:
     """Build an instance of ``table`` from the command line's options; raise UsageError for an unknown model or kind."""
     options = table(**fields_of(options_of(table), typed))
     require_known(options.model)

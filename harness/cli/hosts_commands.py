@@ -1,7 +1,5 @@
 """The commands for a hosts file: ``hosts`` drafts one, ``doctor`` examines its nodes, ``cluster heal`` heals them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """``quorumquake new``: writes files to begin with: a workload, a scenario, examples, or the rights on Kubernetes."""
 
-from __future__ import annotations
-
 import importlib.util
 import keyword
 import re

@@ -1,7 +1,5 @@
 """Parses command lines: the commands, their arguments and their options."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What ``check`` and ``report`` do with the folder of a run, or with one of its epochs."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What a command prints before, during and after one run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and of a drill for the index."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from quorumquake.harness.campaigns.tally import (

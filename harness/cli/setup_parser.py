@@ -1,7 +1,5 @@
 """Parses the commands that prepare for tests: ``new``, ``doctor`` and ``hosts``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Each screen must fit into 80 columns and 42 lines; aim for 24 lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """The base of features for which all clients record their commits in one file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, ClassVar, Final, cast

@@ -1,7 +1,5 @@
 """Appends entries to ``feed.jsonl`` or ``backups.jsonl``, from the harness and from each client process."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

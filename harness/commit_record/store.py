@@ -1,7 +1,5 @@
 """The layer of a client's store that records its commits, its snapshot reads and its safe points."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Compares the runs of two releases."""
 
-from __future__ import annotations
-
 import glob
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Says how the conditions of two sets of runs differ: their scenarios, their options, their servers' settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

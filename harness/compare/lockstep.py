@@ -1,7 +1,5 @@
 """Finds the searches of ``fuzz --against`` that belong to a comparison of two releases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 

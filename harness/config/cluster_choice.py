@@ -1,7 +1,5 @@
 """What a value of ``--cluster`` means. Only this module reads that text; ``harness.run.clusters`` makes it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """The options that single commands have, such as ``check``, ``explore`` and ``fuzz``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final

@@ -4,8 +4,6 @@ The password leaves the URL as soon as an option is read, so no spec, file, repo
 to an environment variable, which client processes inherit; their command lines would show it to all users.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

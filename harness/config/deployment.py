@@ -1,7 +1,5 @@
 """What a run stores of the user's deployment, and of the labels of its stores. ``cluster.tikv.topology`` makes both."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """The options of the servers in a new cluster in Docker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Final

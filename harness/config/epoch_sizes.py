@@ -1,7 +1,5 @@
 """Which runs go on in epochs, and after how many operations."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorumquake.harness.config.options import RunSpec

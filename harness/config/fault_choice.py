@@ -1,7 +1,5 @@
 """The nemeses that the harness has chosen for a run."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorumquake.harness.config.options import RunSpec

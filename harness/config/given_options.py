@@ -1,7 +1,5 @@
 """Reads the options that users give: on the command line, in a TOML file, or in Python."""
 
-from __future__ import annotations
-
 import dataclasses
 import ipaddress
 import re

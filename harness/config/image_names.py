@@ -1,7 +1,5 @@
 """The types of the options that name images. The harness joins a name and a tag, so neither may contain the other."""
 
-from __future__ import annotations
-
 import os
 import re
 from functools import partial

@@ -1,7 +1,5 @@
 """What a run records of a client library behind a driver, so that its check needs no driver."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

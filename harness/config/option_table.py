@@ -4,8 +4,6 @@ Each field that calls ``option`` is a row of the table; ``load_option`` and the 
 help. The field ``time_limit_s`` is ``--time-limit`` on the command line and ``time-limit`` in a TOML file.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The types of the values that options accept."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re
@@ -53,7 +51,7 @@ class OptionType(NamedTuple):
         """
         try:
             return self.convert(value)
-        except (ValueError, TypeError, AttributeError, OverflowError):
+        except ValueError, TypeError, AttributeError, OverflowError:
             shown = " ".join(value) if isinstance(value, tuple) else value
             quoted = "" if self.is_secret and not str(shown).isalnum() else f", not {shown!r}"
             raise UsageError(f"{name} must be {self.expected}{quoted}") from None

@@ -1,7 +1,5 @@
 """The options of a run. The command line, the TOML file, ``make_spec`` and the replay command are derived from them."""
 
-from __future__ import annotations
-
 import dataclasses
 import shlex
 from collections.abc import Mapping

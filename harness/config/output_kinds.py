@@ -1,7 +1,5 @@
 """The kinds of files that output options write. An option replaces only an empty file, or one of its own kind."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final, NamedTuple

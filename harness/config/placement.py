@@ -1,13 +1,11 @@
 """The files of ``--placement-rules`` and ``--pd-priorities``, in PD's own JSON, and what a run stores of them."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -18,7 +16,6 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import YAML_SIZE, read_bytes
 from quorumquake.harness.core.text import printable
 
-T = TypeVar("T")
 Role = Literal["leader", "voter", "follower", "learner"]
 
 _MOST_REPLICAS: Final = 50  # a cluster in Docker has no more stores
@@ -174,7 +171,7 @@ def _priorities_in(file: str, content: Any) -> Priorities:
     return Priorities(file, [member.leader_priority for member in members])
 
 
-def _read(kind: type[T], parse: Callable[[str, Any], T], command: str, value: Any) -> T:
+def _read[T](kind: type[T], parse: Callable[[str, Any], T], command: str, value: Any) -> T:
     """Accept the path of a file with the output of ``command``, or the table in which a run has stored its content."""
     if isinstance(value, kind):
         return value

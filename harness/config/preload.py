@@ -1,7 +1,5 @@
 """The value of ``--preload``."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, NamedTuple
 

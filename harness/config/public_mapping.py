@@ -3,8 +3,6 @@
 Any header, query or body may have one, under any name. So only their placeholders stay. The check needs no more.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

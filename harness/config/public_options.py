@@ -3,8 +3,6 @@
 Each file and each printed command takes its options from here. ``harness.run.credentials`` reads the credentials again.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Mapping
 from functools import partial

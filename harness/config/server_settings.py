@@ -1,7 +1,5 @@
 """The values of ``--set``: single settings of TiKV and PD, such as ``tikv.raftstore.raft-heartbeat-ticks=1``."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Mapping

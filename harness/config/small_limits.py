@@ -1,7 +1,5 @@
 """The values of ``--small-limits``. Their settings are in ``cluster/tikv/config/tikv-small-limits.toml``."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.harness.config.option_types import NAMES, OptionType

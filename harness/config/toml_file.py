@@ -3,8 +3,6 @@
 We do not use tomlkit here: it reads 7 times as slowly, and writes uneven tables such as ``{at = "1s",for = "2s"}``.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

@@ -1,7 +1,5 @@
 """An anomaly: a broken promise, with its evidence and the facts that it is about."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The names of the array types that histories and checkers use."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """A rule of TiKV that the messages between its stores have broken. An anomaly can carry one."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Commands that quorumquake prints for the user to copy."""
 
-from __future__ import annotations
-
 import shlex
 
 

@@ -1,7 +1,5 @@
 """Removes passwords, tokens and private keys from text, JSON, URLs, commands and HTTP requests."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 This is our own code, because durationpy refuses ``60`` and ``90 s``, and rounds off the nanoseconds of a scenario.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

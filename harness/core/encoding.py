@@ -4,9 +4,9 @@ chardet chooses the encoding. In a trial of 685 files it misread none. charset-n
 short, and UnicodeDammit all 200 in UTF-16 without a byte order mark.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
+
+lazy import chardet
 
 UTF_8: Final = "UTF-8"
 UTF_16: Final = "UTF-16"
@@ -36,8 +36,6 @@ class Decoded(NamedTuple):
 
 def decode(data: bytes) -> Decoded:
     """Decode UTF-8, UTF-16 or Windows-1252. Damaged bytes become escapes, so that they still differ."""
-    import chardet  # noqa: PLC0415 (most commands need no detection)
-
     found = chardet.detect(data, include_encodings=_NAMES, max_bytes=len(data) + 1, compat_names=False)
     codec = found["encoding"] or "utf-8"  # chardet names none for a text with many control characters
     return Decoded(data.decode(codec, "backslashreplace"), _NAMES[codec])

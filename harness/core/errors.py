@@ -1,7 +1,5 @@
 """Errors and exit codes. This module imports only the standard library: it reports missing packages."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection, Iterable

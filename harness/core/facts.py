@@ -1,7 +1,5 @@
 """The facts that an anomaly is about. Code reads these, and never the explanation, whose words may change."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A finding: one distinct reason why a trial is not valid."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

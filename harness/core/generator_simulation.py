@@ -1,7 +1,5 @@
 """Runs a generator without a cluster, to test it: the interpreter runs in virtual time with simulated clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -7,8 +7,6 @@ One rule matters to authors of generators. If ``next`` returns an operation whos
 must carry it out. An operation in the future (``later``) is only a hint when to ask again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeGuard

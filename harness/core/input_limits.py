@@ -3,8 +3,6 @@
 A reader checks a limit before it spends the time or the memory that the limit protects.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

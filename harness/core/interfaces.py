@@ -3,8 +3,6 @@
 generator -> invocation -> client -> completion -> recorder -> history -> checkers -> verdicts
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, Protocol, runtime_checkable

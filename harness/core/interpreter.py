@@ -8,8 +8,6 @@ The nemesis has several threads, so that a slow step of one fault does not delay
 process ``nemesis``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

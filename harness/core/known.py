@@ -1,7 +1,5 @@
 """Known bugs: those that a team has accepted for a while, and the findings that ship with quorumquake."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """An operation: one entry of a history. It has the same fields as in Jepsen's histories."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, Literal
 

@@ -1,7 +1,5 @@
 """Reads the last message of a server: where it panicked, and when two panics are the same."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The faults and operations that a run carries out at given times."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 

@@ -3,23 +3,19 @@
 A run without a folder keeps the lines in memory, as its attachments.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import Any, NamedTuple, Protocol, Self
 
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular
 from quorumquake.harness.core.text import printable
-
-E = TypeVar("E")
 
 _UNDECODABLE = (ValueError, msgspec.MsgspecError, RecursionError)
 
@@ -37,7 +33,7 @@ class UnusableRecord(UsageError):
     """A record is missing, unreadable or damaged. The text names the file, and has no full stop."""
 
 
-class Record(Generic[E]):
+class Record[E]:
     """The declaration of a record, as in ``FEED: Final = Record[Entry]("feed.jsonl", Entry)``.
 
     Args:
@@ -110,7 +106,7 @@ class BinaryRecord(NamedTuple):
         return folder is not None and bool(self.paths(folder))
 
 
-class Entries(Generic[E]):
+class Entries[E]:
     """The entries of a record. Each iteration reads it from the start, and holds one line at a time.
 
     It passes over byte order marks, blank lines, and a last line that a kill has cut short. So a record whose end
@@ -158,7 +154,7 @@ class Entries(Generic[E]):
             raise UnusableRecord(f"{self._name} cannot be read: {error.strerror or error}") from None
 
 
-class Writer(Generic[E]):
+class Writer[E]:
     """Appends entries to a file, or to the attachment of a run without a folder. All methods raise OSError.
 
     Each line is one write, so several processes can append to one file. The first entry creates the file, and so does

@@ -5,14 +5,9 @@ everything else, which makes it possible to shrink a failing run. The numbers ar
 version: they come from ``random.getrandbits`` and integer arithmetic.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections.abc import Mapping, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Stream:
@@ -37,11 +32,11 @@ class Stream:
         """Return True with probability ``numerator / denominator``."""
         return self.below(denominator) < numerator
 
-    def choice(self, items: Sequence[T]) -> T:
+    def choice[T](self, items: Sequence[T]) -> T:
         """Return one of ``items``."""
         return items[self.below(len(items))]
 
-    def sample(self, items: Sequence[T], k: int) -> list[T]:
+    def sample[T](self, items: Sequence[T], k: int) -> list[T]:
         """Return ``k`` different elements of ``items`` in random order."""
         pool = list(items)
         for i in range(k):
@@ -49,12 +44,12 @@ class Stream:
             pool[i], pool[j] = pool[j], pool[i]
         return pool[:k]
 
-    def shuffle(self, items: Sequence[T]) -> list[T]:
+    def shuffle[T](self, items: Sequence[T]) -> list[T]:
         """Return a shuffled copy."""
         return self.sample(items, len(items))
 
 
-def by_weight(weights: Mapping[T, int]) -> tuple[T, ...]:
+def by_weight[T](weights: Mapping[T, int]) -> tuple[T, ...]:
     """Repeat each key as often as its weight says, so that ``Stream.choice`` draws the keys in these proportions."""
     return tuple(item for item, weight in weights.items() for _ in range(weight))
 

@@ -3,8 +3,6 @@
 This is our own code, because humanfriendly refuses ``1e9`` and ``.5G``, and takes ``3 bananas`` for three bytes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The form in which TiKV stores the keys of transactions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _GROUP: Final = 8

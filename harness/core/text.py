@@ -4,8 +4,6 @@ The system under test made the values of operations, so they may be hostile. ``p
 HTML leaves: control characters, lone surrogates, characters that reverse the direction of writing, and sheer length.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final
@@ -41,7 +39,7 @@ def escaped(text: str) -> str:
 def _json(value: Any) -> str:
     try:
         return msgspec.json.encode(value).decode()
-    except (msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError):
+    except msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError:
         return repr(value)
 
 

@@ -1,7 +1,5 @@
 """Clocks: the time of a run in nanoseconds since its start, virtual or real."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from typing import Protocol

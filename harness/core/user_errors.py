@@ -3,8 +3,6 @@
 Such an exception is no outcome of the database, and no internal error.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import traceback

@@ -1,7 +1,5 @@
 """The verdict of a checker: valid, not valid or unknown, with its evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, Literal
 

@@ -5,8 +5,6 @@ nanosecond run in the order in which they were scheduled. The loop reads no real
 depends only on its seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import heapq
@@ -14,11 +12,9 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Coroutine
 from contextvars import Context, copy_context
-from typing import Any, TypeVar
+from typing import Any
 
 from quorumquake.harness.core.time import SECOND
-
-T = TypeVar("T")
 
 
 class Timer:
@@ -116,7 +112,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     # Running.
 
-    def run_until_complete(self, future: Coroutine[Any, Any, T] | asyncio.Future[T]) -> T:  # pyright: ignore[reportIncompatibleMethodOverride]
+    def run_until_complete[T](self, future: Coroutine[Any, Any, T] | asyncio.Future[T]) -> T:  # pyright: ignore[reportIncompatibleMethodOverride]
         """Run until ``future`` is done, then cancel all other tasks and wait for them.
 
         Raises:
@@ -220,7 +216,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         """Make tasks by ``factory``, which takes the arguments of ``asyncio.Task``; None: by that class."""
         self._make_task = factory or asyncio.Task
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # pyright: ignore[reportIncompatibleMethodOverride]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # pyright: ignore[reportIncompatibleMethodOverride]
         """Call the function at once: a thread would need real time."""
         del executor
         future: asyncio.Future[T] = self.create_future()

@@ -5,8 +5,6 @@ first. Filler data (ballast) then pushes them to RocksDB's lowest level, and fil
 of a cold key lies above its older version, and passes compactions that see only one of the two.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

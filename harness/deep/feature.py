@@ -1,7 +1,5 @@
 """``--deep``: tiny buffers, long values, garbage collection and all modes, so that minutes look like weeks."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, Final, cast

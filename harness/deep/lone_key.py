@@ -4,8 +4,6 @@ In the workload's regions, each lock tells TiKV how far a replica must have come
 A one-phase commit writes no lock, so only a region without any shows whether TiKV tracks these commits, too.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.api import LOGICAL_BITS, Faults

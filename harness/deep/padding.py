@@ -5,8 +5,6 @@ padded store adds the padding to each write, and checks and removes it at each r
 see it. A stored value consists of the length of the workload's value in four bytes, that value, and the padding.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

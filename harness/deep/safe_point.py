@@ -13,8 +13,6 @@ The safe point is the lowest of: ``oldest_ts`` of now, for future operations; ``
 ``known`` of each operation that ended within the last ``LINGER_NS``.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable

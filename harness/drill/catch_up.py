@@ -3,8 +3,6 @@
 PD's lists are no substitute: they lag by a heartbeat, and show a lagging replica only if it needs a snapshot.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from typing import Final

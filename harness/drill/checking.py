@@ -1,7 +1,5 @@
 """``check`` for the folder of a drill, and for one of its runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``quorumquake drill``: measures what each failure costs, as often as the user asks."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import closing, nullcontext

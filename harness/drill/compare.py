@@ -1,7 +1,5 @@
 """``compare`` for two drills: names the settings that differ, and judges each figure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final

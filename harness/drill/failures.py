@@ -1,7 +1,5 @@
 """The plan of a drill: which of its rows a cluster can have, what they need of it, and how long they last."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``--drill``: plans the failures, lets the nemesis carry them out one by one, and has them measured."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Mapping

@@ -1,7 +1,5 @@
 """The folder of a drill. ``drill.json`` has its plan, and each reader takes the table from the runs again."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

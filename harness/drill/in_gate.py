@@ -1,7 +1,5 @@
 """The table ``[drill]`` of a gate file: a drill for each version."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final

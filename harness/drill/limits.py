@@ -1,7 +1,5 @@
 """The limits on the figures of a drill, such as ``down < 30s``, and whether they hold."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Detects when the faults of a row leave the cluster no way to serve, so that an outage is no failed failover."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Lets a coroutine give operations to the nemesis, so that they pass its journal and guards, and enter the history."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple

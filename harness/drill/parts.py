@@ -1,7 +1,5 @@
 """A repeat with disasters has several runs, because each disaster needs a cluster of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

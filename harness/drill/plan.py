@@ -1,7 +1,5 @@
 """A drill with its repeats and its limits, from its options to its files. The command and a gate both use it."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import secrets

@@ -5,8 +5,6 @@ bounds that least support a judgement, so neither an inexact nor a censored figu
 This is our own code, because SciPy's test gives no interval for censored figures.
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import math

@@ -1,7 +1,5 @@
 """The wait between two failures: until the replicas have caught up, the payments succeed, and PD is as before."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Makes the result of a drill from the outcomes and the folders of its runs."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Keeps a row open while PD moves leaders back to the repaired stores, because that too can make payments fail."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

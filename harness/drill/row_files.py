@@ -1,7 +1,5 @@
 """Reads the user's scenarios as rows of a drill, and adds their options to the drill's."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping, Sequence

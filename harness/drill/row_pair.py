@@ -1,7 +1,5 @@
 """One failure in the repeats of two drills: which of its figures can be compared, and their judgements."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from statistics import median

@@ -1,7 +1,5 @@
 """Carries out the rows of a drill: the baseline, and then each failure alone."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final

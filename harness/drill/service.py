@@ -1,7 +1,5 @@
 """Decides during a drill whether the payments succeed as they did in the baseline."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Reports the election timers that prolong the failures of a drill."""
 
-from __future__ import annotations
-
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.drill.failures import chosen_rows
 from quorumquake.harness.records.stalls.bound import Timers

@@ -1,7 +1,5 @@
 """Decides the exit code and the headline of a drill from its repeats, its rows and its limits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.checkers.drill.service import has_failures

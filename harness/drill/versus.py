@@ -1,7 +1,5 @@
 """``--versus``: plans two drills that differ in some settings, and compares them."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

@@ -7,8 +7,6 @@
 Only ``Runtime`` can make the operations wait for a check. On a simulated cluster it does not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """The epochs of a run in progress: joins the chain, the recorder and the checks, and announces what they find."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

@@ -1,7 +1,5 @@
 """Operations that a long run needs beside its load: set-ups, closing reads, and reads of old epochs."""
 
-from __future__ import annotations
-
 import gzip
 import math
 from collections import deque

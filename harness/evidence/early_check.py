@@ -1,7 +1,5 @@
 """Checks the history of a run again and again while it grows, within a small share of one core."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

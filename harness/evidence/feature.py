@@ -1,7 +1,5 @@
 """Saves the MVCC records of the keys of anomalies: after the check, and in a deep run also at the first anomaly."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable, Sequence

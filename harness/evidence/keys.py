@@ -4,8 +4,6 @@ The keys come from an anomaly's facts, its incident, its operations and the trac
 up a place in the list.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """How many unknown trials a valid search may have."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _UNKNOWN_ONE_IN: Final = 5

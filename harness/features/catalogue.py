@@ -4,8 +4,6 @@ This module loads them by name, because a feature shares its folder with its com
 ``harness.run``.
 """
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 from typing import Any, Final
 

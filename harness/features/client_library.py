@@ -1,7 +1,5 @@
 """What the check of a run adds if its clients use a client library of TiKV, which has defects of its own."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.client_library import (
     CLIENT_ANOMALY,
     DroppedWrites,

@@ -1,7 +1,5 @@
 """Records in ``machine.jsonl`` how much of the machine went to others, and doubts the verdicts that rest on time."""
 
-from __future__ import annotations
-
 import contextlib
 
 from msgspec import UNSET

@@ -1,7 +1,5 @@
 """Refuses what the driver of a run cannot do, and names what the run leaves out for it."""
 
-from __future__ import annotations
-
 from typing import Final, get_args
 
 from quorumquake.cluster.api import Locks, ReadFrom

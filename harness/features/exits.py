@@ -1,7 +1,5 @@
 """Records during a run which servers end by themselves, in ``exits.json`` next to the history."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -4,8 +4,6 @@ On a real cluster, an election takes 10 to 20 s. After a short run with many fau
 succeeded. Then the main phase goes on with faults at longer intervals.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Stops a run at its first anomaly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """``--locks fair``: pessimistic transactions lock as TiDB does with ``tidb_pessimistic_txn_fair_locking``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, cast
 

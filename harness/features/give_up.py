@@ -4,8 +4,6 @@ A cluster that a bug has destroyed answers no final read, and no fault of it can
 attempts would take many minutes, and could not change the verdict.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Final

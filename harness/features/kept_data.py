@@ -1,7 +1,5 @@
 """Shows in the report what became of the servers' data, which ``harness.run.held_cluster`` keeps."""
 
-from __future__ import annotations
-
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.kept_data import describe_kept_data

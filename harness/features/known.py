@@ -3,8 +3,6 @@
 ``checkers.shipped`` recognises the findings, and ``checkers.known`` decides what the verdict is without them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.checkers.known import accept

@@ -1,7 +1,5 @@
 """What the check of a run adds if a driver runs its library: the library's mistakes, and who is to blame for what."""
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
 from typing import Final

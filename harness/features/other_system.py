@@ -1,7 +1,5 @@
 """The feature through which a system other than TiKV changes the checkers and the results of a run."""
 
-from __future__ import annotations
-
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.feature import CheckCase, Feature

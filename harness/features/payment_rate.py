@@ -1,7 +1,5 @@
 """``--payments``: gives the workload ``payments`` its rate, and as many clients as that rate needs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

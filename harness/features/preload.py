@@ -1,7 +1,5 @@
 """``--preload``: fills a new cluster before the workload's set-up."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.cluster.api import PLACE_REPLICAS

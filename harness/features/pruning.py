@@ -5,8 +5,6 @@ operations count because a client of the bank reads at the timestamps of its las
 The time counts because an open operation needs its snapshot.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.cluster.facilities import facilities_of

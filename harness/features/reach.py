@@ -1,7 +1,5 @@
 """Records during a run what the servers reach, in ``reach.json`` next to the history."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """Lets the clients of a real TiKV trace their requests, and looks after the files that they write."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

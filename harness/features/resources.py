@@ -1,7 +1,5 @@
 """Says early how much memory and disk a run will need, and ends its main phase while both still suffice."""
 
-from __future__ import annotations
-
 import math
 import os
 import shutil
@@ -137,7 +135,7 @@ class MemoryWatch:
             if (size := self._history.stat().st_size) < self._next_size:
                 return
             extent = Extent(self._operations, extent_of(Source.open(self._history)).numbers)
-        except (OSError, UsageError):  # the recorder reports what is wrong with the file
+        except OSError, UsageError:  # the recorder reports what is wrong with the file
             return
         self._next_size = size * _STEP
         self._first = self._first or extent

@@ -4,8 +4,6 @@ A stale read of a fixed age is far below that timestamp, so it does not notice a
 much. For the checkers these are ordinary stale reads: they must return exactly what was committed at their timestamp.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Warns about the limits of real stores, and leaves out the defaults that they do not support."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any

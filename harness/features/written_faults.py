@@ -1,7 +1,5 @@
 """Holds a run to the faults that the author of its scenario has written."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """What all parts of the subscriber share: its client, its record and its tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine

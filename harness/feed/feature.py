@@ -1,7 +1,5 @@
 """Joins the subscriber, the clients' record, the checker and the report of ``--change-feed`` to a run."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Follows a range of keys through splits, merges and changes of leader, and records all that the stores send."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Holds back the garbage collection of a cluster that is not ours, for as long as the subscriber needs old versions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,12 +1,10 @@
 """The subscriber of a run: follows all its keys from a first snapshot to a last one. It judges nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.commit_record.store import Recording
@@ -17,8 +15,6 @@ from quorumquake.harness.feed.follower import SILENT, Follower
 from quorumquake.harness.feed.service_safe_point import ServiceSafePoint
 from quorumquake.harness.records.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.system.aio import retry
-
-T = TypeVar("T")
 
 # The pauses between the rounds of each duty.
 TICK_S: Final = 1.0
@@ -232,7 +228,7 @@ async def _repeat(duty: Callable[[], Awaitable[object]], pause_s: float) -> None
             await duty()
 
 
-async def _retry(call: Callable[[], Awaitable[T]], purpose: str) -> T:
+async def _retry[T](call: Callable[[], Awaitable[T]], purpose: str) -> T:
     try:
         return await retry(call, StoreError, RETRY_S, TICK_S)
     except StoreError as error:

@@ -1,7 +1,5 @@
 """Decides which kinds of steps a cluster gets. It never tries a call, because an unknown one can crash TiKV."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Repeats the programs that have lost a lock, and proves that no leader or region changed meanwhile (``is_calm``)."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """``quorumquake fuzz``: begins or continues a search, or repeats one program, and prints the result."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Each crash or hang costs a new cluster, because a restarted server might crash again from its log or from old locks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math

@@ -1,10 +1,8 @@
 """Lets Hypothesis draw programs, by the weights in ``weights.py``."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import hypothesis
 from hypothesis import strategies as st
@@ -28,8 +26,6 @@ from quorumquake.harness.records.fuzz.steps import (
     Program,
     Step,
 )
-
-T = TypeVar("T")
 
 _EXAMPLES: Final = 4  # Hypothesis draws so many for each wanted program, because most are discarded
 _LEAST_NEW_TXNS: Final = 2  # a program with fewer new transactions is only a variation of an earlier one
@@ -104,7 +100,7 @@ class _Draw:
         self._draw = draw
         self._left_out = left_out
 
-    def _choose(self, choices: Sequence[T]) -> T:
+    def _choose[T](self, choices: Sequence[T]) -> T:
         """Return a random choice. Skip the excluded kinds of fuzz steps, unless no other choice remains."""
         choices = [
             choice for choice in choices if choice not in self._left_out

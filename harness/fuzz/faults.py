@@ -3,8 +3,6 @@
 The search shrinks failed programs between the batches, so shrinking meets no fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -12,7 +10,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 import msgspec
 
@@ -30,8 +28,6 @@ from quorumquake.nemesis.registry import select
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.turns import TurnGenerator, draw_turns
-
-T = TypeVar("T")
 
 FAULT_LOG: Final = "faults.jsonl"
 
@@ -82,7 +78,7 @@ class ProgramFaults:
         self._streams = Streams(spec.seed)
         self._turns_taken = turns_taken
 
-    async def during(self, batch: Callable[[], Awaitable[T]], folder: Path) -> tuple[T, InjectedFaults]:
+    async def during[T](self, batch: Callable[[], Awaitable[T]], folder: Path) -> tuple[T, InjectedFaults]:
         """Run ``batch`` under faults, then undo them. Return the result of ``batch``, and what the nemesis did.
 
         The journal and ``faults.jsonl`` in ``folder`` record each fault.

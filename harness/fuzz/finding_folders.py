@@ -1,7 +1,5 @@
 """The folders of the findings of ``fuzz``."""
 
-from __future__ import annotations
-
 import itertools
 import shutil
 from pathlib import Path

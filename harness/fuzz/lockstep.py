@@ -1,7 +1,5 @@
 """Differential testing: two clusters of different builds get the same programs."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import ipaddress

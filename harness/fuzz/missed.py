@@ -1,7 +1,5 @@
 """Finds the options of ``fuzz`` that the user gave, but that no program exercised."""
 
-from __future__ import annotations
-
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.nemesis.registry import NemesisOption, names_of
 from quorumquake.reports.fuzz.result import FuzzResult

@@ -1,7 +1,5 @@
 """Decides how much of a search's time a failed program deserves. The policy never decides a verdict."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

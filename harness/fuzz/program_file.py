@@ -1,7 +1,5 @@
 """Reads the file of a program, and says what is wrong with a step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The search for programs of single requests. It adds the differences of two builds to the search of ``fuzz``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

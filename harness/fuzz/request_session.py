@@ -1,7 +1,5 @@
 """One session of ``fuzz --requests`` or ``fuzz --against``. After a crash or a hang, it goes on with new clusters."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

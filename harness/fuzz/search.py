@@ -1,7 +1,5 @@
 """The search: run drawn programs, judge them, and hand each failure to the triage."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """What ``fuzz`` asks its servers before the first program, and what it removes from them after the last one."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.cluster.api import Cluster

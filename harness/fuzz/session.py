@@ -1,7 +1,5 @@
 """One session of ``fuzz``: starts the cluster and the interpreters, runs the search on them, and keeps the findings."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

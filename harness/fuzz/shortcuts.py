@@ -4,8 +4,6 @@ A trial that crashes a store costs a new cluster, while any other trial is cheap
 the model of a store. It must keep one of its last requests, and the state in which that request has met a key.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Hashable, Iterator

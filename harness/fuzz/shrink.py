@@ -4,8 +4,6 @@ Each trial costs a run on a real cluster, and Hypothesis needs thousands to shri
 module edits the program itself: it tries many edits at once, and halves the group if the failure goes away.
 """
 
-from __future__ import annotations
-
 import functools
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The folder of ``fuzz``: its result, its findings, and the tally from which ``--resume`` continues."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from pathlib import Path

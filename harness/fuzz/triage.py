@@ -1,7 +1,5 @@
 """Turns failed programs into findings: confirms each failure at once, and shrinks it when the search has time."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Sequence

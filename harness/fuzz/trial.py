@@ -1,7 +1,5 @@
 """Programs of ``fuzz`` as a trial of another campaign."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Runs fuzz programs while it watches the servers, so that a crash can be traced to the programs of that moment."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The numbers that steer which programs the fuzzer draws."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

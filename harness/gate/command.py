@@ -1,7 +1,5 @@
 """A gate for a release: a file says which runs must be valid, and which limits they must keep."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import time

@@ -1,7 +1,5 @@
 """What a gate asks of valid runs: limits on their measures, and events that they must reach."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The table ``[lockstep]`` of a gate file: ``fuzz --against`` between the gate's first version and its last one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final

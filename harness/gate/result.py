@@ -1,7 +1,5 @@
 """What a gate adds to the outcomes of its runs: the runs that its budget has dropped, and its stored result."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

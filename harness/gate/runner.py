@@ -1,7 +1,5 @@
 """Carries out the runs of a gate, and repeats those whose environment fails."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tests the promises of a payment system, and shows which ones hold."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import secrets

@@ -1,7 +1,5 @@
 """The promises of a payment system on TiKV, each with the workloads that test it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -7,8 +7,6 @@ A chunk is ``magic, size and CRC-32 of the header, header (JSON), payload``. The
 the order of ``column_names``, little-endian, with the smallest integers that can hold the values.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import zlib
@@ -273,7 +271,7 @@ def read_chunks(path: Path, encoder: RowEncoder) -> Iterator[Chunk]:
 def _header(raw: bytes, encoder: RowEncoder) -> ChunkHeader | None:
     try:
         header = msgspec.json.decode(raw, type=ChunkHeader)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     sound = header.ops > 0 and header.rows >= 0 and all(0 <= width < len(_WIDTHS) for width in header.widths)
     fits = (header.encoder, header.version, header.columns) == (encoder.name, encoder.version, column_names(encoder))

@@ -4,8 +4,6 @@ The limit holds for every part of a file: n compressed bytes may expand to ``GZI
 gigabytes of an ordinary history pass, and they do not pay for a repetitive part behind them.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Converts a history to another format. Its memory does not grow with the history."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """What a history records of damaged files, and which lines of a store's log name that damage."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The base of histories that show the entries of another one differently."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np
@@ -22,7 +20,7 @@ class Derived(History):
         self._original = original
         self.fields = {name: column[at] for name, column in original.fields.items()}
         counts = np.diff(original.row_start)[at]
-        self.row_start = np.append(0, np.cumsum(counts))
+        self.row_start = np.append([0], np.cumsum(counts))
         rows = np.repeat(original.row_start[at] - self.row_start[:-1], counts) + np.arange(self.row_start[-1])
         self.rows = {name: column[rows] for name, column in original.rows.items()}
 

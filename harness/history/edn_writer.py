@@ -1,7 +1,5 @@
 """Writes operations as the maps of Jepsen's histories in EDN."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Each epoch has a folder with a history of its own, in the format of a short run.
 nemesis from its time. The common history has all entries of the nemesis, the set-ups, and the reads of old epochs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import heapq

@@ -1,7 +1,5 @@
 """Records a run that may go on in epochs. Until its first border, the files are those of any other run."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator

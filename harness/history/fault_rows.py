@@ -1,7 +1,5 @@
 """The columns of the table of faults: what checkers, reports, runs and searches must know of a fault."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import Enum

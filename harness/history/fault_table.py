@@ -4,8 +4,6 @@ A fault's class in ``nemesis/`` says how to inject it. This table has the facts 
 need. It lives here because checkers and reports cannot import ``nemesis/``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The faults that a history records: what was injected, when, and what proves it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ belong to its span. So the lengths of the spans are enough to find an operation 
 The harness's own format has one operation in each line, as a JSON object.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import re
@@ -240,7 +238,7 @@ def _decode_all(text: bytes, start: int, first: int, time: int) -> Block | None:
         return None
     try:
         block = make_block(decoded[0], start, np.diff(decoded[1], prepend=0))
-    except (OverflowError, TypeError):
+    except OverflowError, TypeError:
         return None
     nemesis = [block.ops[at] for at in np.flatnonzero(block.process < 0).tolist()]
     is_counted = [op.index for op in block.ops] == list(range(first, first + len(block.ops)))

@@ -1,15 +1,14 @@
 """The history of a run for checkers and reports: columns over all operations, and each operation in full."""
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import numpy as np
+lazy import pandas as pd
 
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Longs, Mask
 from quorumquake.harness.core.errors import UsageError
@@ -25,9 +24,6 @@ from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
 from quorumquake.harness.history.shallow import decode_shallow
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.results import Reading
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 _READ_OPS: Final = 256  # operations to read from the file at once
 
@@ -212,8 +208,6 @@ class History:
 
     def to_frame(self) -> pd.DataFrame:
         """Return the entries as a pandas table: time, process, type, f, pair and the fields of the encoder."""
-        import pandas as pd  # noqa: PLC0415 (the import takes half a second)
-
         return pd.DataFrame(
             {
                 "time": self.time,

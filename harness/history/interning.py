@@ -5,8 +5,6 @@ appearance, from the lowest 64-bit integer on: strings, booleans, fractions and 
 and maps. ``nil`` has a fixed number.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The data of the servers that an invalid run keeps in ``data/``, and ``data.json``, which describes it."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import shutil

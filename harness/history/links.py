@@ -1,7 +1,5 @@
 """The directed links of a fault of the network, as a history records them and in words."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

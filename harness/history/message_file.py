@@ -1,7 +1,5 @@
 """The files of the record of messages. docs/reference/message-record.md describes them."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from pathlib import Path

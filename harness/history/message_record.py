@@ -1,7 +1,5 @@
 """Reads the messages between the stores of a run, and detects where some are missing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

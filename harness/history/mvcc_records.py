@@ -3,8 +3,6 @@
 Keys are those that a client passes to its library: with the prefix of the run, and without that of a keyspace.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Measures how deeply JSON is nested without parsing it. Parsers recurse, and their own limits differ among Pythons."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Loads the importers by name. They read the histories of other tools, and a run reaches them only from here."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Sequence
 from typing import Any, Final, Protocol, cast

@@ -3,8 +3,6 @@
 After a panic TiKV has two loggers, and one may write into the middle of the other's line.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What the relay has counted under a rule for Raft messages, as the evidence of a fault records it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ The file may be anything, so each problem becomes one sentence with the line num
 accepted, because a killed harness leaves one.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ that is being written. Columns are written in chunks, and the reader rebuilds mi
 can be recorded, and ``append`` writes it once its position and time are known.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import os

@@ -8,8 +8,6 @@ A worker is a thread or an asyncio task. Each runs as a process of the history, 
 operation. Operations of one worker that overlap run as different processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

@@ -4,8 +4,6 @@ An operation has those of its requests in ``ext``. A fault that came after its c
 commit, is in the evidence of the nemesis, together with the start_ts of the transaction.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,13 +1,11 @@
 """Finds requests in the trace of a run. A query expands only the blocks whose index fits it."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
@@ -22,8 +20,6 @@ from quorumquake.harness.history.trace_file import (
     read_buffer,
 )
 from quorumquake.harness.history.traced_request import READ_TYPES, Route, TracedRequest
-
-_Request = TypeVar("_Request", TracedRequest, Route)
 
 _CACHED_BLOCKS: Final = 64
 _LONGEST_WAIT: Final = 60 * SECOND  # for an answer; the index of a block has only the times of sending
@@ -187,7 +183,7 @@ class RequestTrace:
                 request.answer.time -= origin
         return requests
 
-    def _decode(self, unpack: Callable[[], list[_Request]]) -> list[_Request]:
+    def _decode[Request: (TracedRequest, Route)](self, unpack: Callable[[], list[Request]]) -> list[Request]:
         try:
             return unpack()
         except DAMAGE:

@@ -5,8 +5,6 @@ simulated run writes the wall clock only into the name of the folder, because th
 The logs of real nodes contain wall-clock times, so ``origin.json`` has the wall clock at time 0 of the history.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -14,7 +12,7 @@ import secrets
 import shutil
 import time
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -44,7 +42,6 @@ EPOCHS = "epochs"
 DATA = "data"
 DATA_INDEX = "data.json"
 
-T = TypeVar("T")
 
 DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 _DEPTH = 3  # folders below a run folder in which ``RunFolder.open`` finds it
@@ -117,7 +114,7 @@ class RunFolder:
             return _newest(path.parent)
         try:
             start = path.resolve(strict=True)
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             raise UsageError(f"there is no run folder at {path}") from None
         for folder in (start, *start.parents[:_DEPTH]):
             if folder.is_dir() and ((folder / SPEC).is_file() or (folder / HISTORY).is_file()):
@@ -193,7 +190,7 @@ def read_regular(path: Path) -> bytes:
     return content
 
 
-def read_json(path: Path, type_: type[T], what: str) -> T | None:
+def read_json[T](path: Path, type_: type[T], what: str) -> T | None:
     """Decode a JSON file of a run folder as ``type_``; return None if there is no such file.
 
     Raises:
@@ -207,7 +204,7 @@ def read_json(path: Path, type_: type[T], what: str) -> T | None:
         raise UsageError(f"{path} is not {what}: {error}") from None
 
 
-def read_if_sound(path: Path, type_: type[T]) -> T | None:
+def read_if_sound[T](path: Path, type_: type[T]) -> T | None:
     """Decode an optional JSON file as ``type_``; return None if it is missing or damaged.
 
     A file beyond the limits on input still raises a UsageError.

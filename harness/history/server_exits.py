@@ -1,7 +1,5 @@
 """Servers that ended although no fault had stopped them, as ``exits.json`` in a run folder lists them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decodes an entry of a history without its long arrays, for code that only displays them."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -5,8 +5,6 @@ order in the file is the order of time, and the file is a valid history at any m
 the same monotonic clock. The first entry has its value at time 0, so that other processes can join at any time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
@@ -198,7 +196,7 @@ def _decode(line: bytes, path: Path) -> Op:
     """
     try:
         return _FROM_JSON(line)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise _not_a_recording(path) from None
 
 
@@ -215,7 +213,7 @@ def _clock_at_start(path: Path) -> int:
         return 0
     try:
         return (_decode(line, path).ext or {})[_ORIGIN][_CLOCK]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         raise _not_a_recording(path) from None
 
 

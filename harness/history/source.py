@@ -4,8 +4,6 @@ Compressed files and pipes are copied to an unnamed temporary file. Lines have a
 not a history may consist of one line of many gigabytes. ``compression`` limits how much a file may expand.
 """
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 import io

@@ -4,8 +4,6 @@ Each structure is an array in msgpack, so the order of its fields is a part of t
 them: in groups of eight bytes, and without a timestamp. An empty ``end`` lies above all keys.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """A history in the order of its times instead of that of its lines."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

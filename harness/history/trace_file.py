@@ -4,8 +4,6 @@ Each Go program collects its latest requests in a *buffer*: a file that it maps 
 nothing. From there it appends compressed blocks to the trace.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import struct

@@ -1,7 +1,5 @@
 """One request to a store, as ``cluster/go/trace/fields.go`` of client-go writes it into the request trace."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

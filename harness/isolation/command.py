@@ -1,7 +1,5 @@
 """Tests each isolation level of an SQL database with plain reads and with predicates, and shows what it allows."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Mapping

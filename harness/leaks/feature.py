@@ -1,7 +1,5 @@
 """Records in ``usage.jsonl`` what the stores use during a run, and what they still hold at its end."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """A run that tests the HTTP service of ``--target``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorumquake.cluster.api import Cluster

@@ -1,7 +1,5 @@
 """A run that tests an SQL database."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """What the check of a run on an SQL database adds, leaves out, and doubts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.checkers.client_library import CLIENT_ANOMALY

@@ -1,7 +1,5 @@
 """``quorumquake past-bugs``: runs the scenarios that reproduce bugs which TiKV once had."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final

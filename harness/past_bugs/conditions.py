@@ -3,8 +3,6 @@
 A fault finds its region and its store only when it begins. A merge even takes another region if the first one refuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

@@ -8,8 +8,6 @@ The marker takes the options of ``quorumquake run``, with underscores. Each seed
 pytest-xdist can give to another worker. The harness is imported at the first call.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path

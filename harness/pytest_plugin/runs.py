@@ -1,7 +1,5 @@
 """Runs that a test suite carries out, and what it says about those that fail."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The outcome of an advisory check: what it finds is always reported, also if it does not fail the run."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorumquake.harness.core.anomaly import Anomaly

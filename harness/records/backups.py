@@ -5,8 +5,6 @@ The coordinator and all clients append to this one file. It shares the clients' 
 as if they lay below the run's prefix.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """The executable part of a diff in one build, and how often it ran in one round."""
 
-from __future__ import annotations
-
 import msgspec
 
 

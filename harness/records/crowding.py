@@ -3,8 +3,6 @@
 A run's own load is never crowding, so a cluster that keeps all its cores busy must still meet its deadlines.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

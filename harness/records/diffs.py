@@ -3,8 +3,6 @@
 We do not use unidiff 1.0: it refuses or misnames a file in all 7 forms of git in our tests, and accepts damaged diffs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ store, and not operations, so one checker serves all workloads and all epochs.
 A key is the text of ``key_text``, and a range is ``start <= key < end``. A value is the text of ``brief``.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final, Literal
 

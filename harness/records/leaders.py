@@ -1,7 +1,5 @@
 """The changes of leaders during a run, as ``leaders.jsonl`` has them. No verdict depends on them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

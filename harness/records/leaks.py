@@ -1,7 +1,5 @@
 """What a store must give back, and the entries of ``usage.jsonl``. docs/reference/leaks.md has TiKV's promises."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

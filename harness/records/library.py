@@ -1,7 +1,5 @@
 """The mistakes of a client library behind a driver. The clients record them, and the checkers read them."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Any, Final, Literal
 

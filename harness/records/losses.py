@@ -1,7 +1,5 @@
 """What the forced recovery after a disaster has lost, read from the details of the checkers of any release."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

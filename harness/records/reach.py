@@ -3,8 +3,6 @@
 docs/reference/reach.md explains each event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

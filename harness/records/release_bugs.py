@@ -3,8 +3,6 @@
 This only informs. No verdict rests on it, and no entry excuses an anomaly.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import tomllib
 from collections.abc import Iterator, Sequence

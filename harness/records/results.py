@@ -1,7 +1,5 @@
 """The results of a run or a history, as in ``results.json``: the verdicts of all its checkers, merged."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Literal

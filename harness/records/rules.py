@@ -1,7 +1,5 @@
 """What the check of TiKV's own rules has found in the messages between its stores."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

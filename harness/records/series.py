@@ -1,7 +1,5 @@
 """What the servers and the machine did during a run, as ``series.jsonl`` has it. No verdict depends on it."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The shipped findings, and the releases that have each. Checkers and clusters both need to know them."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Mapping, Sequence

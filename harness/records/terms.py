@@ -1,7 +1,5 @@
 """The options with which ``check`` judges a run in another way than the run did."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorumquake.harness.core.known import KnownAnomaly

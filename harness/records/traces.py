@@ -4,8 +4,6 @@ All requests of an operation belong to one trace. Its id is derived from the *tr
 ``spec.json``, and from the index of the invocation. So the history need not store it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the process of a store uses. These figures decide no verdict."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

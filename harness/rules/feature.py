@@ -1,7 +1,5 @@
 """Checks the record of messages against TiKV's own rules, and applies ``--broken-rules``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Lets the relay record the messages between the stores, and looks after the files that it writes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

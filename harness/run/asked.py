@@ -1,7 +1,5 @@
 """The first step of planning: what the user asked for, with all defaults. No cluster takes part."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The assertion of users' tests that a history keeps the promised consistency."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ chooses enough clients to keep the cluster busy, and a ceiling for the rate. The
 a replay or a scenario has the same load on every machine.
 """
 
-from __future__ import annotations
-
 import bisect
 from typing import Final, NamedTuple
 

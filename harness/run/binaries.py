@@ -3,8 +3,6 @@
 So a run folder, a scenario and a tally name only images, and a later build does not change what they repeat.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the driver that the options of a run choose. Only here does a run start the user's command, or a build."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Makes the cluster that ``--cluster`` names. Nothing is started yet."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

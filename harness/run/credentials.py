@@ -1,7 +1,5 @@
 """Gives a stored run or a scenario the credentials that it was saved without."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Makes the schedule of a run's faults, and prepares the cluster for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

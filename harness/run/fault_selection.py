@@ -1,7 +1,5 @@
 """Chooses the nemeses of a run, and fits them to its cluster and its length."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -3,14 +3,12 @@
 The check reads only files that were closed before it began, so nothing that the servers do meanwhile reaches a verdict.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
 from collections.abc import Coroutine, Sequence
 from types import FrameType
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
@@ -23,8 +21,6 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.tasks import unless_stopped
 from quorumquake.harness.system.signals import STOPPING
-
-T = TypeVar("T")
 
 STEP_S: Final = 120.0  # for each kind of evidence
 _NOT_WANTED: Final = "the run had --no-keep-data, as do those of shrink, of past-bugs and of a gate that has failed"
@@ -111,7 +107,7 @@ class HeldCluster:
             return describe(error)[0]
         return ""
 
-    async def _limited(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _limited[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Await ``work``, but cancel it and raise EnvironmentFailure after ``STEP_S`` or a signal."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + STEP_S

@@ -1,7 +1,5 @@
 """Lets a Job carry out a run on Kubernetes: clients follow advertised names, and a port-forward evades a cut."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import zipfile

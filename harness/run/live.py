@@ -3,8 +3,6 @@
 Clients of a simulated cluster run in this process, all others in client processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -4,8 +4,6 @@ On a real cluster the last phase reads commits back, since tikv-client may repor
 partially.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

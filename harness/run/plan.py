@@ -5,8 +5,6 @@
 3. ``plan_run`` makes the cluster and the workload, and draws the faults.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import secrets
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 Whatever fails on the way, the operations recorded until then are judged: an anomaly counts more than the failure.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ The options of the run come first, as in ``quorumquake.toml``. The operations fo
 Then come the faults. docs/reference/scenarios.md describes the file.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import os

@@ -3,8 +3,6 @@
 The key ``waits`` decides. A file without it shows by other marks that it was saved, as those of all releases do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

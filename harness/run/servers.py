@@ -1,7 +1,5 @@
 """Completes the options of new servers from the user's files: a topology, and the settings of PD and TiKV."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A run's length, load and faults are not among them, because each command has its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

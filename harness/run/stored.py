@@ -1,7 +1,5 @@
 """The check and the report of a recorded run, with the features of the catalogue. Nothing here needs a cluster."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections.abc import Mapping, Sequence

@@ -1,17 +1,13 @@
 """What works beside the operations of a run: the contexts and tasks of its features, and errors that nothing awaits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from quorumquake.harness.core.errors import EnvironmentFailure, describe
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import Feature
-
-T = TypeVar("T")
 
 
 @contextlib.asynccontextmanager
@@ -39,7 +35,7 @@ async def _cancel(task: asyncio.Task[None]) -> None:
         task.result()
 
 
-async def unless_stopped(work: Coroutine[Any, Any, T], why_stop: Callable[[], str], tick: Callable[[], None]) -> T:
+async def unless_stopped[T](work: Coroutine[Any, Any, T], why_stop: Callable[[], str], tick: Callable[[], None]) -> T:
     """Await ``work``, and call ``tick`` ten times a second meanwhile.
 
     Raises:

@@ -1,7 +1,5 @@
 """Finds every planted bug, which shows that the checkers can fail: ``quorumquake selftest``."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Counts runs of the simulated cluster, none of which may have an anomaly: ``quorumquake soak``."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -135,7 +133,7 @@ def _commit() -> str:
     git = ["git", "-C", str(Path(__file__).parent), "describe", "--always", "--abbrev=40", "--dirty", "--exclude=*"]
     try:
         return subprocess.run(git, capture_output=True, text=True, check=True).stdout.strip()  # noqa: S603
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return own_version()
 
 

@@ -1,7 +1,5 @@
 """Turns the ordered steps of a scenario into faults with plain times, which can be dropped and moved one by one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace

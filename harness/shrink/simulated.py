@@ -5,11 +5,9 @@ happen at their times with their values. A replay counts if it has an anomaly of
 replay must also have none without the bug: this shows that no change of the scenario has caused the anomaly.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -31,8 +29,6 @@ from quorumquake.harness.shrink.fixed_times import at_recorded_times
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import FAULTS, names_of
 from quorumquake.workloads.parts.registry import make_workload, traits_of
-
-T = TypeVar("T")
 
 EFFORT: Final = 160_000  # entries of replayed histories; 120 s of CPU
 LEAST_EFFORT: Final = 100  # charged for a replay: even a run without operations takes time
@@ -76,7 +72,7 @@ def shrink(spec: RunSpec, wanted: Collection[str] = (), say: Say = lambda _: Non
     return _Shrinker(spec, wanted, (results, history), say).run()
 
 
-def leave_out(items: Sequence[T], works: Callable[[tuple[T, ...]], bool], least: int = 1) -> tuple[T, ...]:
+def leave_out[T](items: Sequence[T], works: Callable[[tuple[T, ...]], bool], least: int = 1) -> tuple[T, ...]:
     """Return the items that remain after dropping every part without which ``works`` is still true.
 
     This is the algorithm ddmin of Zeller and Hildebrandt, without the subsets, which seldom work.

@@ -1,7 +1,5 @@
 """Says in which way the replicas of a region, PD's view of it, or the members of PD disagree."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from quorumquake.cluster.api.replicas import catch_up

@@ -1,7 +1,5 @@
 """Records how the replicas of each region differ above the safe point. Below it, each collects garbage by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Final

@@ -1,7 +1,5 @@
 """Joins the probes, the operation ``settle``, their checkers and their section of the report to a run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence

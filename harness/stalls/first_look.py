@@ -4,8 +4,6 @@ A write renews the index that a safe timestamp waits for, and wakes a hibernatin
 region first gets only questions that its stores answer from memory, and gets reads once its replicas agree.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Resolves the expired locks that a run has left, and follows the locks that survive that."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Carries out sweeps of probes, and records them with the evidence that the machine was not slow meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import zlib

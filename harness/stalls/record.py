@@ -1,7 +1,5 @@
 """Writes ``probes.jsonl``."""
 
-from __future__ import annotations
-
 import asyncio
 
 from quorumquake.harness.core.record import Writer

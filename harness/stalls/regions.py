@@ -1,7 +1,5 @@
 """Verifies after the faults that each region serves, under each of its voters, and that all its replicas catch up."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Sequence

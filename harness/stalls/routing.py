@@ -4,8 +4,6 @@ A request to a follower wakes it from hibernation, and so may cure a stall. clie
 health checks and does not deny its role, until one call has waited 50 s for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Coroutine
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Clients need only a majority of each region, and only the regions of their keys.
 is stuck or wrong, nor a merge or a lock that blocks other keys.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence

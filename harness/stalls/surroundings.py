@@ -1,7 +1,5 @@
 """What the probes must know of the run: the faults in force, and the keys on which the workload fails."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Chooses the probes that run beside the workload."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

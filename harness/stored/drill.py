@@ -1,7 +1,5 @@
 """``drill.json``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.config.public_options import public_options

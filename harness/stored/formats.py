@@ -5,19 +5,16 @@ If an older release would misread the new file, also raise ``version`` above tha
 ``schema_version`` with it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import DAMAGED, read_regular
 
-T = TypeVar("T")
 Content = dict[str, Any]  # a JSON object or a TOML table
 
 
@@ -58,7 +55,7 @@ class Format:
             content["schema_version"] = max(number, self.version)
         return content
 
-    def load(self, path: Path, type_: type[T]) -> T:
+    def load[T](self, path: Path, type_: type[T]) -> T:
         """Read a JSON file as ``type_``. Raises one of ``DAMAGED``, or a UsageError beyond the limits on input."""
         content = msgspec.json.decode(read_regular(path), type=Content)
         try:
@@ -67,7 +64,7 @@ class Format:
             raise msgspec.ValidationError(f"a field is missing or has the wrong type ({error})") from None
         return msgspec.convert(content, type_, str_keys=True)
 
-    def read(self, path: Path, type_: type[T]) -> T | None:
+    def read[T](self, path: Path, type_: type[T]) -> T | None:
         """Like ``load``, but return None if there is no such file, and raise a UsageError if it is damaged."""
         try:
             return self.load(path, type_)
@@ -76,7 +73,7 @@ class Format:
         except DAMAGED as error:
             raise UsageError(f"{path} is not {self.what}: {error}") from None
 
-    def read_if_sound(self, path: Path, type_: type[T]) -> T | None:
+    def read_if_sound[T](self, path: Path, type_: type[T]) -> T | None:
         """Like ``load``, but return None if the file is missing or damaged."""
         with contextlib.suppress(*DAMAGED):
             return self.load(path, type_)

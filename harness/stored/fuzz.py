@@ -1,7 +1,5 @@
 """``fuzz.json``, which the tally of ``fuzz`` also contains."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.core.finding import CRASHES

@@ -1,7 +1,5 @@
 """The result of a gate, which has had only one format."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.stored.formats import Format

@@ -4,8 +4,6 @@ People write these files, so they have no steps. An old name depends on the work
 chooses only later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``results.json`` of a run or an epoch. Its ``schema_version`` stays 1, so that older releases read it too."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

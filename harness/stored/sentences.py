@@ -4,8 +4,6 @@ No other module may search a sentence for a fact. The patterns describe what tho
 with today's wording. They recover only what reports and searches read; a check makes its anomalies anew.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

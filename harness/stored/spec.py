@@ -1,7 +1,5 @@
 """``spec.json`` of a run. Its ``schema_version`` is the format of the run folder, which no step changes."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.harness.history.run_folder import RunFolder

@@ -1,7 +1,5 @@
 """``tally.json`` of every search, and the files of a corpus, which have the rounds of a tally."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER

@@ -1,7 +1,5 @@
 """Joins the ranges of a storm, their checker and their section of the report to a run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """Rounds of the workload ``storm``, in which many small ranges split, merge and move under their own faults."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -3,22 +3,17 @@
 ``until`` and ``retry`` are our own code, because they must also run on the virtual clock.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from quorumquake.harness.system.children import Frames, frame
-
-T = TypeVar("T")
-E = TypeVar("E", bound=Exception)
 
 _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 0.5  # under churn, several faults wait at once, and their questions take CPU from the servers
 
 
-async def all_of(work: Iterable[Awaitable[T]]) -> list[T]:
+async def all_of[T](work: Iterable[Awaitable[T]]) -> list[T]:
     """Run all awaitables concurrently, wait until all have ended, and return their results in order.
 
     Raises:
@@ -32,7 +27,7 @@ async def all_of(work: Iterable[Awaitable[T]]) -> list[T]:
     return results
 
 
-def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
+def shield[T](inner: asyncio.Future[T]) -> asyncio.Future[T]:
     """Return a future with the outcome of ``inner``. If it is cancelled, ``inner`` goes on.
 
     ``asyncio.shield`` passes the error of an abandoned future to the loop's exception handler,
@@ -58,7 +53,7 @@ def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
     return outer
 
 
-async def until(
+async def until[T](
     ask: Callable[[], Awaitable[T]],
     holds: Callable[[T], object],
     limit_s: float,
@@ -97,7 +92,7 @@ async def until_true(condition: Callable[[], bool], limit_s: float, pause_s: flo
     return await until(ask, bool, limit_s, pause_s)
 
 
-async def retry(
+async def retry[T, E: Exception](
     call: Callable[[], Awaitable[T]],
     error_type: type[E],
     limit_s: float,
@@ -121,7 +116,7 @@ def real_time_runner() -> asyncio.Runner:
     return asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
 
 
-def run_in_real_time(main: Coroutine[Any, Any, T]) -> T:
+def run_in_real_time[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on a new event loop of the standard library. An interrupt cancels it."""
     with real_time_runner() as runner:
         return runner.run(main)
@@ -130,7 +125,7 @@ def run_in_real_time(main: Coroutine[Any, Any, T]) -> T:
 class Framed(asyncio.Protocol):
     """Sends and receives messages over a socket in batches, because each wake-up takes CPU time from the cluster."""
 
-    def __init__(
+    def __init__[T](
         self, encode: Callable[[list[Any]], bytes], decode: Callable[[Any], list[T]], handle: Callable[[T], object]
     ) -> None:
         self._loop = asyncio.get_running_loop()

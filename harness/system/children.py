@@ -3,8 +3,6 @@
 It serves the workers of campaigns, the client processes of a real cluster, and checks with limits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json
@@ -14,6 +12,7 @@ import socket
 import struct
 import subprocess
 import sys
+import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -106,7 +105,9 @@ def fork(main: Callable[[], object], close: socket.socket) -> int:
     Its exit code is 1 if ``main`` raises an error, which is not printed.
     """
     parent = os.getpid()
-    if pid := os.fork():
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # as an error, it would lose the child
+        pid = os.fork()  # Python warns if there is any other thread, such as an idle one of numpy
+    if pid:
         return pid
     try:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches both processes; the parent ends this one

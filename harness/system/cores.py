@@ -1,7 +1,5 @@
 """Which cores a process may use, and how much of them."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import math

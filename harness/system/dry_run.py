@@ -1,7 +1,5 @@
 """Marks the planning of a dry run. It may ask an engine questions, but assumes what only a container could measure."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Finds the Go program of quorumquake, in the installed wheel or in the user's cache folder, and a Go to build it."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import importlib.util

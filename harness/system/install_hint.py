@@ -4,8 +4,6 @@ quorumquake is not on PyPI, and the file or URL that it came from may be gone or
 names quorumquake itself, only the packages that it needs.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import importlib.util
 import re
@@ -62,7 +60,7 @@ def _in_checkout(extra: str) -> list[str]:
         project = tomllib.loads(_PYPROJECT.read_text(encoding="utf-8"))["project"]
         listed = project["optional-dependencies"][extra] if extra else project["dependencies"]
         return [each for each in listed if ";" not in each] if project["name"] == _PROJECT else []
-    except (OSError, ValueError, LookupError):
+    except OSError, ValueError, LookupError:
         return []
 
 

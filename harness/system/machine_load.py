@@ -6,8 +6,6 @@ one, because it does not say for whom it works.
 This is our own code, because psutil reports neither the cgroup of a process nor the pressure on memory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -5,8 +5,6 @@ Caches of files count as free, because the kernel drops them first. So does swap
 This is our own code, because psutil knows no cgroups, and its import would slow each `check`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import resource
@@ -83,7 +81,7 @@ def resident(process: int) -> int:
     """Return the resident memory of a process in bytes; 0 if the system does not report it."""
     try:
         pages = Path(f"/proc/{process}/statm").read_bytes().split()[1]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return 0
     return int(pages) * os.sysconf("SC_PAGE_SIZE")
 
@@ -99,7 +97,7 @@ def _physical() -> Room | None:
     """All memory of the machine: macOS compresses and swaps other programs as far as one needs it."""
     try:
         size = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return None
     return Room(size, size, MACHINE) if size > 0 else None
 

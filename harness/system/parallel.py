@@ -1,22 +1,17 @@
 """Runs two computations at the same time, one of them in a copy of this process."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.harness.system.children import Child, frame
-
-_First = TypeVar("_First")
-_Second = TypeVar("_Second")
 
 _POLL_S: Final = 1.0
 
 
-def compute_both(
-    first: Callable[[], _First], second: Callable[[], _Second], *, in_parallel: bool
-) -> tuple[_First, _Second]:
+def compute_both[First, Second](
+    first: Callable[[], First], second: Callable[[], Second], *, in_parallel: bool
+) -> tuple[First, Second]:
     """Return the results of both functions. If ``in_parallel``, a child process calls ``second``.
 
     So ``second`` must have no side effects, and must take no lock that another thread may hold. If the child fails,

@@ -1,17 +1,12 @@
 """Lets tasks that poll a server share their requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from quorumquake.harness.system.aio import shield
 
-T = TypeVar("T")
 
-
-class SharedQuestion(Generic[T]):
+class SharedQuestion[T]:
     """Calls ``ask`` at most once in ``gap_s``, however many tasks want its answer.
 
     No task gets the answer to a question that was sent before it asked, so an old state cannot verify a fault.

@@ -1,7 +1,5 @@
 """The signals that ask this program to stop: Ctrl-C and SIGTERM. This module imports only the standard library."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Callable, Iterator

@@ -4,17 +4,13 @@ A worker process enters its slot before its first trial. All its processes, cont
 no spec or scenario depends on the job that carried it out.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Generic, NamedTuple, TypeVar
-
-R = TypeVar("R")
+from typing import Final, NamedTuple
 
 FEWEST_CORES: Final = 2  # the deadlines of the checks were tested with no fewer
 
@@ -59,7 +55,7 @@ def current_slot() -> Slot:
 
 
 @dataclass(frozen=True)
-class InSlot(Generic[R]):
+class InSlot[R]:
     """A task that moves its process into a slot for good."""
 
     slot: Slot

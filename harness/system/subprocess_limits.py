@@ -5,8 +5,6 @@ sent before it was killed are kept. The child also ends shortly before the memor
 out: then Linux would kill a process, in Kubernetes all of the container.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

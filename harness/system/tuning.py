@@ -1,7 +1,5 @@
 """Tunes this process for its work: the memory allocator, the garbage collector, and the scheduling policy."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc

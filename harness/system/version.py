@@ -1,7 +1,5 @@
 """The version of quorumquake, with the commit if it is known."""
 
-from __future__ import annotations
-
 import functools
 import importlib.metadata
 import json
@@ -31,7 +29,7 @@ def _installed_commit(installed: importlib.metadata.Distribution) -> str:
     """Return the commit that pip installed (PEP 610); empty if the package does not come from a repository."""
     try:
         commit = json.loads(installed.read_text("direct_url.json") or "{}")["vcs_info"]["commit_id"]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return ""
     return commit if _COMMIT.fullmatch(str(commit)) else ""
 
@@ -48,7 +46,7 @@ def _checked_out_commit(folder: Path) -> str:
         name = head.removeprefix("ref:").strip()
         if name != head:
             head = _read_reference(common, name)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return head if _COMMIT.fullmatch(head) else ""
 

@@ -3,8 +3,6 @@
 This is our own code, because semver refuses the tag ``v8.5.4-my_fix``, and packaging refuses ``9.0.0-alpha-17-gab12``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Switches TiKV's in-memory engine on, and lets it load and evict ranges of the table."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final

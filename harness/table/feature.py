@@ -1,7 +1,5 @@
 """Joins the checker of selects, the in-memory engine and their section of the report to a run of ``table``."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Rounds of the workload ``table``, which reads through the coprocessor."""
 
-from __future__ import annotations
-
 from quorumquake.harness.explore.rounds.choices import NOT_WITH_TABLE, beyond_driver
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.sort import Turn

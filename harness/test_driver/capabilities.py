@@ -1,7 +1,5 @@
 """The tests of the optional capabilities of transactions."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``test-driver``: finds the driver, starts the cluster, and keeps the cluster's failures apart from the driver's."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

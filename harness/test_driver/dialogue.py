@@ -1,7 +1,5 @@
 """The building blocks of a driver's tests: send requests, check the replies, and make separate keys for each test."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The pipes to a driver under test. Unlike in a run, a test can send any bytes, and the driver never restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
@@ -146,5 +144,5 @@ def _replies_in(body: bytes, awaited: Message | None) -> list[Message]:
     try:
         content = msgspec.msgpack.decode(body)
         return msgspec.convert(content, list[Message])
-    except (msgspec.DecodeError, ValueError, TypeError, RecursionError):
+    except msgspec.DecodeError, ValueError, TypeError, RecursionError:
         raise ContractError(_FRAMES, awaited, f"a frame with {notation(content)}") from None

@@ -1,7 +1,5 @@
 """Checks the format of replies, and prints messages in the notation of docs/reference/driver-protocol.md."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, cast
 

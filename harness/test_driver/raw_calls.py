@@ -1,7 +1,5 @@
 """The tests of the calls of RawKV. They prepare keys by ``raw-put``, and read them back by ``raw-get``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.test_driver.capabilities import check_ranges

@@ -1,7 +1,5 @@
 """The tests of what every driver has: frames, and optimistic transactions in two phases."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Final

@@ -1,7 +1,5 @@
 """Chooses the tests for a driver's capabilities, runs them, and collects the result."""
 
-from __future__ import annotations
-
 import secrets
 import select
 import socket

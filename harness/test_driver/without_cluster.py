@@ -1,7 +1,5 @@
 """The tests in which the driver's PD never answers. They need no cluster, and show how a driver waits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.test_driver.dialogue import ContractTest, Dialogue

@@ -1,7 +1,5 @@
 """``--upgrade-to``: plans the steps, lets the nemesis carry them out during the main phase, and judges them."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Final

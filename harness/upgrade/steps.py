@@ -1,7 +1,5 @@
 """The steps of a rolling upgrade: each replaces a node by one of another release, between the faults of a schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

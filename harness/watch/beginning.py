@@ -1,7 +1,5 @@
 """Detects stores that are evicted, not up or short of leaders before the run begins."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from fractions import Fraction

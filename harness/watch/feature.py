@@ -1,7 +1,5 @@
 """Gives a run its ``watch``, records what the servers do, and lets no run leave a store evicted as slow."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable

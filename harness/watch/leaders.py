@@ -1,7 +1,5 @@
 """Records which nodes lead, in ``leaders.jsonl``. This does not affect the history of a simulation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NoReturn
 

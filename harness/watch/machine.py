@@ -1,7 +1,5 @@
 """Measures the machine of the harness, and the servers that are its processes. This costs the servers no time."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Turns what real servers show into the lines of ``series.jsonl``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NoReturn

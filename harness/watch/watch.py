@@ -1,7 +1,5 @@
 """Polls PD for the state of the cluster, and reports each change to a drill."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import platform

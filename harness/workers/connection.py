@@ -1,7 +1,5 @@
 """The harness's side of a client process: the connection, and the clients whose operations the process carries out."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Chooses the operations whose commits get a deadline, for the fault ``commit-deadline``."""
 
-from __future__ import annotations
-
 import asyncio
 
 from quorumquake.harness.core.op import READ, STALE_READ, Op

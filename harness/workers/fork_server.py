@@ -7,8 +7,6 @@ All these processes end with the harness, even if it is killed: the kernel kills
 the client processes when the server ends.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

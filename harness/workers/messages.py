@@ -3,8 +3,6 @@
 Times are in nanoseconds of CLOCK_MONOTONIC, which all processes of a machine share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Clients for a feature's own work on a real TiKV. No fault of clients or of their requests reaches them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Divides the work of a run with a driver: the driver carries out the workload, and the pinned client-go the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

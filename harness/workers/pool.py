@@ -4,8 +4,6 @@ Each client process carries out the operations of several logical processes. Whe
 operations become ``info`` and a new client process takes its place.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -3,8 +3,6 @@
 The library runs in a child of the client process, which ends with it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -5,8 +5,6 @@ until nothing earlier can be reported. If the harness is killed, the history end
 everything that happened before, and nothing in it can depend on what is missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import heapq

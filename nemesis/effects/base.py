@@ -7,8 +7,6 @@ An effect is also its own entry in the journal. Its class name and its fields ar
 fields must be enough to undo the effect in another process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
 from typing import Any, ClassVar, Final, NamedTuple

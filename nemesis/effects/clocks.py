@@ -1,7 +1,5 @@
 """The effects on a node's clocks. On real servers a restart resets the clocks; ``ActiveFaults`` sets them again."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final

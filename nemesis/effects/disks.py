@@ -1,7 +1,5 @@
 """The effects on a node's disk."""
 
-from __future__ import annotations
-
 from typing import cast
 
 from quorumquake.cluster.api import Evidence, Faults

@@ -1,7 +1,5 @@
 """The effects on the links between nodes, and on those of the clients."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 

@@ -1,7 +1,5 @@
 """The effects on a server's process. They add up: a process that one fault has killed stays dead under a pause."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import cast

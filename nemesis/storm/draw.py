@@ -4,8 +4,6 @@ Grave bugs need several rare steps on one replica, which a random walk hardly fi
 plots about one follower, and then loses, gains and swaps random steps. Any sequence of steps is lawful.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What all ranges of a storm share: the cluster's abilities, PD's view of the regions, and the state of the run."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field

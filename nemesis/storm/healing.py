@@ -3,8 +3,6 @@
 Parking is only a suspicion. The probes after the storm decide whether a replica is stuck, by the rules for stalls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Final

@@ -1,7 +1,5 @@
 """The life of one range: a program, the healing, the way back to one region, and the next program."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final, NoReturn

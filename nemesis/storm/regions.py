@@ -1,7 +1,5 @@
 """The regions of one range, and their changes. Each change returns why it has not happened in time, or nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The faults that hit whole stores beside a storm. Each is short and has one target, so that most ranges go on."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final

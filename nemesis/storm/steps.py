@@ -1,7 +1,5 @@
 """Carries out the steps of one program on one range."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Final

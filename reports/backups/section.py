@@ -1,7 +1,5 @@
 """The report's section on ``--backups``: what was judged, the restores, and the checkpoint's lag beside the faults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final

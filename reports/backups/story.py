@@ -1,7 +1,5 @@
 """The story of an anomaly of the log backup: the flushes of the stores, from their logs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.checkers.incidents.gist import gist_sentence

@@ -1,7 +1,5 @@
 """What ``bug-report`` prints: a paragraph for each report. It also gives each report a distinct title."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """Packs as many files of a run as GitHub accepts in one attachment."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 import zlib

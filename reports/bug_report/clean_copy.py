@@ -1,7 +1,5 @@
 """Copies the files of a run that may become public. A file that neither this module nor a check names stays out."""
 
-from __future__ import annotations
-
 import gzip
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Collects the versions, the machine, the settings and the verdict of a run for its bug report."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

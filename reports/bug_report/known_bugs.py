@@ -1,7 +1,5 @@
 """Names the known bugs that a finding matches or resembles, so that the user files no duplicate."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from quorumquake.harness.core.text import printable

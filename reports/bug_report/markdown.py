@@ -4,8 +4,6 @@ All text from a run stands in fenced blocks. Anywhere else, GitHub turns ``@name
 link, even after a backslash. Each block has a limit, and the limits add up to less than ``ISSUE_BYTES``.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence

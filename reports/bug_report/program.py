@@ -1,7 +1,5 @@
 """Collects the facts and the files for a bug report on a finding of ``fuzz``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Removes from the files of a run what a user's cluster reveals of itself."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

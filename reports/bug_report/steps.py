@@ -3,8 +3,6 @@
 They stand outside of the fenced blocks, so they contain no text from a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final

@@ -1,7 +1,5 @@
 """Chooses the project that gets a bug report, by what the verdict blames, and has the headings of its issues."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple

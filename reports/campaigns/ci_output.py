@@ -1,7 +1,5 @@
 """The outcomes of many runs for CI systems: as JUnit XML, and as annotations and a summary on GitHub."""
 
-from __future__ import annotations
-
 import os
 import sys
 import xml.etree.ElementTree as ET

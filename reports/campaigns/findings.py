@@ -1,7 +1,5 @@
 """The list of findings that each search prints, on its first screen and with ``--details``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A finding as each search lists it, with its status."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Shows the progress of many runs on standard error."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Final, Self

@@ -1,7 +1,5 @@
 """What many runs have found: their findings, warnings and effort added up, and the whole summary as text."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

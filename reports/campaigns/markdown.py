@@ -1,7 +1,5 @@
 """The summary of a gate, a drill or many runs as Markdown: the verdict, the limits, each drill's table, the runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from quorumquake.harness.core.errors import ExitCode

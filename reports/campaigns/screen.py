@@ -1,7 +1,5 @@
 """The first screen of a command with many runs, such as ``run --seeds`` or ``gate``."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Mapping, Sequence

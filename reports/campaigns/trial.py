@@ -1,7 +1,5 @@
 """The outcome of one trial of a campaign."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final

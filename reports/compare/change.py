@@ -5,8 +5,6 @@ test counts ranks, so it is exact for any distribution, and one extreme run cann
 bootstrap would be too narrow for ten runs, since it takes the spread that they show for the whole spread.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from functools import cache, reduce
@@ -16,6 +14,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
+lazy from scipy.stats import fisher_exact
 
 Floats = NDArray[np.float64]
 
@@ -85,8 +84,6 @@ def seeds_needed(error: float) -> int:
 
 def is_more_frequent(a: int, of_a: int, b: int, of_b: int, error: float) -> bool:
     """Return whether Fisher's exact test shows that an event is more frequent in B: ``b`` times in ``of_b`` trials."""
-    from scipy.stats import fisher_exact  # noqa: PLC0415 (slow to import; only anomalies of A need it)
-
     found: Any = fisher_exact([[b, of_b - b], [a, of_a - a]], alternative="greater")
     return bool(found.pvalue <= error)
 

@@ -1,7 +1,5 @@
 """Decides what differs between the runs of two releases, A and B: the verdicts and the measured numbers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 

@@ -1,7 +1,5 @@
 """What ``fuzz --against`` has found between two releases, A and B, as a part of their comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

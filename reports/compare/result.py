@@ -1,7 +1,5 @@
 """The runs of two releases, A and B, and the result of their comparison."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

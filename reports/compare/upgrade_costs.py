@@ -1,7 +1,5 @@
 """What the rolling upgrades of several runs cost, by node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 from typing import Final

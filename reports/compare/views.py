@@ -1,7 +1,5 @@
 """A comparison of two releases as text for a terminal, and as a page that a release manager can sign."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from statistics import median

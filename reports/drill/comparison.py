@@ -1,7 +1,5 @@
 """Two drills side by side, as text for a terminal and as a page."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple

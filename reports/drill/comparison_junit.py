@@ -1,7 +1,5 @@
 """The comparison of two drills as tests of JUnit."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 
 from quorumquake.harness.core.text import listed, printable

@@ -1,7 +1,5 @@
 """The details below a row of a drill's page: its plot, where the time went, and how exact each time is."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from urllib.parse import quote

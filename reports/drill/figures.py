@@ -1,7 +1,5 @@
 """The figures of a drill as text. No figure has more digits than its bounds support, and only 0 is shown as 0."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

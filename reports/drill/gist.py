@@ -1,7 +1,5 @@
 """The result of a drill in plain sentences: whether money was lost, the longest outage, and what is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The rows of a drill as tests of JUnit."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lays out tables and entries in the 80 columns of a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

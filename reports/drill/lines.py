@@ -1,7 +1,5 @@
 """The lines of a drill's table in words, which the terminal and the pages share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The table of a drill, and the comparison of two drills, as blocks of Markdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from quorumquake.harness.config.options import LABELS

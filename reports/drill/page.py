@@ -1,7 +1,5 @@
 """The page of a drill: one file that an operator signs, and that a manager can read."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from quorumquake.harness.core.errors import ExitCode

@@ -1,7 +1,5 @@
 """The plot of one failure: the payments that succeeded, and their latency, second by second."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise
 from typing import Any, Final

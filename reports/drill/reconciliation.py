@@ -1,7 +1,5 @@
 """The file that lists each lost, torn and doubtful transfer of a disaster, so that a bank can reconcile its books."""
 
-from __future__ import annotations
-
 import csv
 import io
 from typing import Final

@@ -1,7 +1,5 @@
 """The result of the command ``drill``, as in its ``drill.json``, and the comparison of two such results."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -1,7 +1,5 @@
 """The table of a drill on the terminal: about one screen of 80 columns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final

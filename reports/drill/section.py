@@ -1,7 +1,5 @@
 """The table of a drill in the report of its run."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.core.interfaces import Section

@@ -1,7 +1,5 @@
 """Takes the figures of a drill from the tables of its repeats, and sums them up."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The table of a drill on a page, as the macros in ``drill/parts.html.j2`` take it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """The parts of the report on a run with epochs: what was decided, and what no check could see."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from typing import Any, Final
@@ -117,7 +115,7 @@ def sampled_errors(results: Results) -> list[tuple[str, str, str, str]]:
 def epochs_figure(rows: Sequence[EpochRow], invalid: Collection[int]) -> Markup:
     """Draw the throughput and the latency of each epoch, and mark those with an anomaly."""
     number, begin, end, ok, fail, info, median, p99, _ = np.array(rows, np.float64).reshape(-1, len(EpochRow._fields)).T
-    edges = np.append(begin, end[-1:]) / SECOND
+    edges = np.append([begin], end[-1:]) / SECOND
     last = edges.max(initial=0)
     unit, seconds = ("hours", 3600) if last > 7200 else ("minutes", 60) if last > 600 else ("seconds", 1)
     lengths = np.maximum(np.diff(edges), 1e-3)

@@ -1,7 +1,5 @@
 """The epochs of a long run in a few words."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

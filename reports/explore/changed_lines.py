@@ -1,7 +1,5 @@
 """Which changed lines the rounds of a search have run."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import groupby

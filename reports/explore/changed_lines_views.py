@@ -1,7 +1,5 @@
 """What a search has run of its diff: for the terminal, for CI systems, and for the search's page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """How many new states the rounds of a search have reached, so that a user sees when to stop it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import accumulate
 from typing import Any, Final

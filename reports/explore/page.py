@@ -1,7 +1,5 @@
 """What CI systems and the page of ``explore`` show of a search, whether it was simulated or real."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping, Sequence

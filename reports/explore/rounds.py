@@ -1,7 +1,5 @@
 """The totals and findings of a search on real servers, as in its JSON."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """What a search on real servers has found, as text, and as the overview for its page and for CI systems."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Iterator

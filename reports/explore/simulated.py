@@ -1,7 +1,5 @@
 """The totals and findings of a search in memory, as in its JSON."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What a simulated search has found: a live table while it goes on, then a summary."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Mapping, Sequence

@@ -1,12 +1,11 @@
 """The report's section on the change feed: what was judged, the lag beside the faults, and the copy's total."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 from markupsafe import Markup
+lazy import pandas as pd
 
 from quorumquake.checkers.feed.checker import NAME
 from quorumquake.harness.core.interfaces import Section
@@ -52,8 +51,6 @@ def _summary(details: Mapping[str, Any]) -> str:
 
 def lag_figure(name: str, whose: str, details: Mapping[str, Any], faults: Sequence[InjectedFault]) -> Markup:
     """Draw ``lags_ns`` of a checker's details below the faults, and its ``totals`` if it has any."""
-    import pandas as pd  # noqa: PLC0415 (slow to import; only a report needs it)
-
     lags = details["lags_ns"]
     totals = dict(details.get("totals", ()))
     end = lags[-1][0]

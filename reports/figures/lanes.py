@@ -4,8 +4,6 @@ This static picture replaces the interactive timeline in print, and in a browser
 The outcome shows in the form of a bar as well as in its colour: ok is filled, fail is hollow, info is dashed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

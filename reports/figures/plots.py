@@ -4,8 +4,6 @@ matplotlib draws with placeholder colours, which become CSS variables, so that o
 Its text stays text. Quantiles and samples bound what is drawn, whatever the length of the history.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re
@@ -16,6 +14,11 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 from markupsafe import Markup
+lazy import matplotlib as mpl
+lazy import pandas as pd
+lazy from matplotlib.figure import Figure
+lazy from matplotlib.patches import PathPatch
+lazy from matplotlib.path import Path
 
 from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.arrays import Longs
@@ -101,9 +104,6 @@ def figure_of(
     """
     if os.environ.get(NO_FIGURES):
         return Markup("<p>This figure is left out, because {} was set.</p>").format(NO_FIGURES)
-    import matplotlib as mpl  # noqa: PLC0415 (slow to import; only a report needs it)
-    from matplotlib.figure import Figure  # noqa: PLC0415
-
     gap = 0.45  # inches between two axes
     total = sum(heights) + gap * (len(heights) - 1) + _TOP + _BOTTOM
     # Ignores the user's matplotlibrc. The backend is global and stays as it is.
@@ -206,8 +206,6 @@ def _draw_latency(axes: Any, done: Frame) -> None:
 
 def _draw_quantiles(axes: Any, at: npt.NDArray[np.float64], latency: Longs) -> None:
     """Draw the median and the range from the 5th to the 95th percentile, where there are enough operations."""
-    import pandas as pd  # noqa: PLC0415 (slow to import; only a report needs it)
-
     if len(at) < 40:
         return
     edges = np.linspace(at.min(), at.max() + 1e-9, min(_BUCKETS, len(at) // 10) + 1)
@@ -222,9 +220,6 @@ def _draw_quantiles(axes: Any, at: npt.NDArray[np.float64], latency: Longs) -> N
 
 def _draw_points(axes: Any, at: npt.NDArray[np.float64], latency: Longs) -> None:
     """Draw a sample of the ok operations as one path of dots, which takes a tenth of the bytes of markers."""
-    from matplotlib.patches import PathPatch  # noqa: PLC0415 (slow to import; only a report needs it)
-    from matplotlib.path import Path  # noqa: PLC0415
-
     chosen = _sample(np.arange(len(at)), latency, _SAMPLE)
     if not len(chosen):
         return

@@ -1,7 +1,5 @@
 """The crash of a server while the programs of ``fuzz`` ran."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorumquake.checkers.fuzz.requests.judge import OF_OTHER

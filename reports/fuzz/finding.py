@@ -1,7 +1,5 @@
 """One finding of ``quorumquake fuzz``: a program, and the promise that it breaks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

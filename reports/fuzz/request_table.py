@@ -1,7 +1,5 @@
 """Shows a program of single requests as a table: each request that was sent, with its answers."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What ``quorumquake fuzz`` has found, as in ``fuzz.json``, and its verdict."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Shows the result of ``quorumquake fuzz``: on the terminal, as a page, and as tests for CI."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The result of a gate, which it stores beside its runs. A run's own results know nothing of the gate's limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final

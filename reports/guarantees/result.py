@@ -1,7 +1,5 @@
 """The verdict on one promise of a payment system, as in the JSON of ``guarantees``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The table of promises: on the terminal while they are tested, and as a page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

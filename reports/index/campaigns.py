@@ -1,7 +1,5 @@
 """The rows of drills, searches and gates in an index. Each can have a worse verdict than all of its runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path

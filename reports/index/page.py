@@ -1,7 +1,5 @@
 """The index of a folder: the verdicts of its gates, drills, searches and runs, and links to their reports."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The type of an index's rows, and the row of a run."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any, Final, Literal

@@ -1,7 +1,5 @@
 """What the runs and trials of ``quorumquake isolation`` have shown about each level. ``Survey`` is also its JSON."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple

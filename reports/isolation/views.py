@@ -1,7 +1,5 @@
 """The table of isolation levels, on the terminal and as a page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The report's section on the stores' resources: what they have given back, and what they used over time."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Links each known bug in a page's text: to its upstream report, or else to our own report within the page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple

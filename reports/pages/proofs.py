@@ -1,7 +1,5 @@
 """Incidents and the anomalies that prove them, as the report shows them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import quote

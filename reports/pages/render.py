@@ -1,7 +1,5 @@
 """Fills the templates of all pages. Every value passes ``printable`` and Jinja's escaping."""
 
-from __future__ import annotations
-
 import functools
 from pathlib import Path
 from typing import Any, Final

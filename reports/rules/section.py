@@ -1,7 +1,5 @@
 """What reports say about the rules that were checked on the messages between the stores."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The anomalies of a run or a history in full, as text for a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The outcome of a run or a check in full, as text for a terminal."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from operator import itemgetter

@@ -4,8 +4,6 @@ The system under test made the values of operations, so they may be hostile. Eve
 template's escaping, and the page forbids itself to load anything, and to run any script but its own.
 """
 
-from __future__ import annotations
-
 import functools
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence

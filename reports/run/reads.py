@@ -1,7 +1,5 @@
 """The section of the report on the latency and staleness of reads, and on the zones that explain them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
@@ -68,7 +66,7 @@ def _zones_in(spec: Mapping[str, Any]) -> tuple[Zones | None, _Described]:
         trips = ROUND_TRIPS.read(spec.get("round_trips", ""), "")
         zones = Zones.of(names, trips, str(spec.get("client_zone", "")))
         return zones, msgspec.convert(spec.get("description") or {}, _Described) if zones else _Described()
-    except (UsageError, msgspec.ValidationError):
+    except UsageError, msgspec.ValidationError:
         return None, _Described()
 
 

@@ -1,7 +1,5 @@
 """The outcome of a run or a check as JSON for programs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

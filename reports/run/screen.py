@@ -1,7 +1,5 @@
 """The first screen of a run: its verdict, what qualifies that, and what the run has tested."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tables and figures in the folded sections of a report."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

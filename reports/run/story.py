@@ -1,7 +1,5 @@
 """Builds the story of a finding from the history and from the evidence in the run folder."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The warnings of a run: whatever qualifies its verdict without being a finding."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from quorumquake.checkers.client_library import NOT_READ_BACK

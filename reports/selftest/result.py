@@ -1,7 +1,5 @@
 """How the search for one planted bug has ended, as in the JSON of ``selftest``."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorumquake.harness.core.text import count, listed

@@ -1,7 +1,5 @@
 """The table of planted bugs: what found each of them, and how little is needed for it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path

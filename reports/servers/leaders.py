@@ -1,7 +1,5 @@
 """Who led PD and the regions, from ``leaders.jsonl``, which the harness records once a second."""
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 from bisect import bisect_right

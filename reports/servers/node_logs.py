@@ -5,8 +5,6 @@ part around it is read. Each line begins with the time at which it was logged (R
 the line before it. Where times run backwards, lines may be missed.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import os
 import re
@@ -93,7 +91,7 @@ class NodeLogs:
             try:
                 with open_regular(path) as file:
                     lines, more = _around(file, begin, moment, end, limit)
-            except (OSError, _NoLogError):
+            except OSError, _NoLogError:
                 del self._files[node]
                 continue
             if lines:
@@ -113,7 +111,7 @@ class NodeLogs:
                     stop = _first_at(file, until + self._epoch_ns)
                     start = file.seek(max(stop - _SEARCHED, 0))
                     content = file.read(stop - start)
-            except (OSError, _NoLogError):
+            except OSError, _NoLogError:
                 continue
             timed = [(time, text) for time, text in map(_split, _lines_with(content, words)) if time is not None]
             lines = [LogLine(time - self._epoch_ns, printable(text.rstrip(), length)) for time, text in timed]

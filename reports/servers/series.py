@@ -1,11 +1,9 @@
 """Reads ``series.jsonl`` into spans of time. Where no span lies, nothing was measured."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -23,10 +21,8 @@ _NAME: Final = 40  # characters
 _NAMED_EVICTIONS: Final = 3
 _LONG_OVERLOAD_NS: Final = 10 * SECOND
 
-V = TypeVar("V", float, str)
 
-
-class Span(NamedTuple, Generic[V]):
+class Span[V: (float, str)](NamedTuple):
     """A value between two times of the history, in ns."""
 
     begin: int
@@ -97,7 +93,7 @@ def _read_samples(folder: Folder) -> Iterator[Sample]:
             yield sample
 
 
-def _extend(spans: list[Span[V]], span: Span[V]) -> None:
+def _extend[V: (float, str)](spans: list[Span[V]], span: Span[V]) -> None:
     """Append a span, or prolong the last one if that has the same value and no gap lies between them."""
     if spans and spans[-1].end >= span.begin and spans[-1].value == span.value:
         spans[-1] = spans[-1]._replace(end=span.end)
@@ -128,7 +124,7 @@ def series_notes(series: Series) -> list[tuple[str, str]]:
     return notes
 
 
-def _length(spans: Iterable[Span[V]]) -> int:
+def _length[V: (float, str)](spans: Iterable[Span[V]]) -> int:
     return sum(span.end - span.begin for span in spans)
 
 

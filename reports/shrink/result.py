@@ -1,7 +1,5 @@
 """The variants that shrinking has tried on real servers, and its result."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The result of ``shrink`` for a real run as text. It gives counts of runs, and never calls a fault needless."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

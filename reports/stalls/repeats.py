@@ -1,7 +1,5 @@
 """The messages that servers repeat during a stall. A server that refuses something often logs why each time."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """The report's section on the probes: when each region served, beside the faults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The story of a stall: the events of its region, the entry that a replica lacks, and what the servers repeat."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Sentences on what the check for stalls has measured. They are details, so no report begins with them."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.stalls.checker import NAME as STALLS
 from quorumquake.checkers.stalls.checker import PROBING, UNJUDGED

@@ -1,7 +1,5 @@
 """The measures of a run, which ``compare`` and the limits of a gate use."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

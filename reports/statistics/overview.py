@@ -1,12 +1,11 @@
 """A run in numbers: outcomes, latencies, outages and recoveries, and the balances that a bank's reads saw."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 import numpy as np
+lazy import pandas as pd
 
 from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, PARTIAL, READ
 from quorumquake.checkers.run.coverage import MOST_INFO
@@ -129,8 +128,6 @@ class Balances(msgspec.Struct):
 
 def balances(history: History) -> Balances | None:
     """Return the totals and account balances that reads saw over time; None if this is no bank, or nothing was read."""
-    import pandas as pd  # noqa: PLC0415 (slow to import; only a report needs it)
-
     if "balance" not in history.rows or "read" not in history.f_names:
         return None
     op = np.repeat(np.arange(history.n), np.diff(history.row_start))

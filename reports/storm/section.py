@@ -1,7 +1,5 @@
 """The report's section on a storm: its counts, and the programs after which a range was parked."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.checkers.invariants import MEASURED

@@ -1,7 +1,5 @@
 """Adds to a story what the storm did to the range of its region."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.core.op import STORM

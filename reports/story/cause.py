@@ -1,7 +1,5 @@
 """Finds the broken rule that is the likely cause of a story's anomaly."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Each function reports recorded facts. If they contradict a rule, it adds which s
 another fact of the ``Record`` speaks against that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

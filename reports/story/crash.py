@@ -1,7 +1,5 @@
 """The story of a server that ended by itself: its panic, the backtrace, and the last events of the region."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

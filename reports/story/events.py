@@ -1,7 +1,5 @@
 """What the servers logged about a story: the events of its regions, and the lines with its timestamps or keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from enum import Enum

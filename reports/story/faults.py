@@ -1,7 +1,5 @@
 """Separates the faults that touched a story's requests, regions or stores from those that only coincided."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import chain
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds in the history the key of a story's anomaly, and the few transactions that matter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes a read that came after the write that it missed, and decides whether its store can be suspected."""
 
-from __future__ import annotations
-
 from quorumquake.harness.core.text import duration, instant
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.story.clues import Clue, rolls_back

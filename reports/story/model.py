@@ -1,7 +1,5 @@
 """The parts of a story. Times are in ns since the start of the run. Texts may be hostile, so escape them."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorumquake.harness.core.broken_rule import Breach

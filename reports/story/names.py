@@ -1,7 +1,5 @@
 """Short names for the keys, stores, timestamps and senders that the evidence has as bytes and numbers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes the read that missed a write: its kind, whether its store led, and its order with the write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from quorumquake.harness.core.text import duration, instant

@@ -1,7 +1,5 @@
 """The recorded facts of a story, which prove where a write was. No inference may contradict these facts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

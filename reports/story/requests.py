@@ -1,7 +1,5 @@
 """Selects from the trace the requests of a story's transactions, and other clients' requests about their locks."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Final

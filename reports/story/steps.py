@@ -1,7 +1,5 @@
 """Puts requests into words, as the rows of a story's table."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The place of a story in a report, and its short form for the terminal."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Merges the MVCC records of a key from all replicas into one table, and marks the story's versions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the selects of the workload ``table`` have tested, for the screen and the report."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """The story of a wrong answer of the coprocessor: the request, and whether the in-memory engine had its region."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

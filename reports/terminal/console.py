@@ -1,7 +1,5 @@
 """Prints text, JSON and Markdown, escaped so that a history cannot send commands to a terminal, CI or renderer."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """The short end of a run or a search: 15 lines of 80 columns, and more for each finding and warning."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

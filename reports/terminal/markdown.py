@@ -1,7 +1,5 @@
 """Blocks of Markdown for a comment or the summary of a job. Each text stays text, whoever wrote it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Sequence
 from typing import Final

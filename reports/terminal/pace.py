@@ -1,7 +1,5 @@
 """Limits the rate of progress lines: without a terminal, at most one in 30 s, so that they do not fill a log."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

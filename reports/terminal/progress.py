@@ -1,7 +1,5 @@
 """Shows progress on standard error: a live line for a run, or a table for many. Without a terminal it prints lines."""
 
-from __future__ import annotations
-
 import sys
 import time
 from abc import ABC, abstractmethod

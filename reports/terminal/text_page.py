@@ -1,7 +1,5 @@
 """Text for a terminal: paragraphs, named entries and tables."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Lays out a table as lines of plain text."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from typing import Final
 

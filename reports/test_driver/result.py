@@ -1,7 +1,5 @@
 """The result of ``test-driver``, as in its JSON."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode, worst_code

@@ -1,7 +1,5 @@
 """The result of ``quorumquake test-driver`` as text for the terminal."""
 
-from __future__ import annotations
-
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.reports.terminal.text_page import Page

@@ -1,7 +1,5 @@
 """Finds the keys that an operation read and wrote, in each form that histories have."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Collection, Hashable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The parts of a timeline that the browser unpacks only when the reader asks: operations, keys and logs."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import operator
@@ -184,7 +182,7 @@ def _text(value: Any, limit: int) -> str:
     """Return a value as printable text of at most ``limit`` characters; a fast path for ``printable``."""
     try:
         text = value if type(value) is str else _encode(value).decode()
-    except (msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError):
+    except msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError:
         return printable(value, limit)
     text = text if len(text) <= limit else text[: limit - 1] + ELLIPSIS
     return text if text.isprintable() else printable(text, limit)

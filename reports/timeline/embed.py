@@ -1,7 +1,5 @@
 """The interactive timeline as parts of a page: markup with the data, a style sheet, and one script."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import graphlib

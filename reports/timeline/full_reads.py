@@ -3,8 +3,6 @@
 Such reads have most of the records of a history, and nearly all repeat. The page restores the unchanged records.
 """
 
-from __future__ import annotations
-
 import itertools
 import operator
 from typing import Any, Final

@@ -4,8 +4,6 @@ A fault of a request is recorded with that request. The relay only counts Raft m
 region, store and time. That does not prove that the operation waited for one of these messages.
 """
 
-from __future__ import annotations
-
 import bisect
 import math
 from collections import defaultdict

@@ -3,8 +3,6 @@
 The page calls it the life of the key.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter, defaultdict
 from collections.abc import Collection, Hashable, Sequence

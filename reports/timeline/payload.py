@@ -4,8 +4,6 @@ Each line is one compressed block of JSON. The browser unpacks the first one, th
 A line of operations has two blocks, with a space between them: their details and their keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any, Final

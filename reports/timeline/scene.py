@@ -1,7 +1,5 @@
 """What a timeline shows: which operations, and beside them its clock, faults, leaders, incidents and proofs."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Sequence
 from itertools import pairwise

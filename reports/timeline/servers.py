@@ -1,7 +1,5 @@
 """The servers' series and the rows of a drill, as ``Servers`` and ``Index.drillRows`` of ``scripts/types.d.ts``."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from itertools import islice
@@ -10,7 +8,7 @@ from typing import Any, Final
 from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.drill.entries import DRILL, Ended, Started
-from quorumquake.reports.servers.series import MEASURES, Series, Span, V
+from quorumquake.reports.servers.series import MEASURES, Series, Span
 
 _LEVELS: Final = 40_000  # of all measures and servers together
 _TERMS: Final = 500  # of one row of states
@@ -22,7 +20,7 @@ def describe_servers(series: Series, origin: int, length: int) -> dict[str, Any]
     rows = 1 + sum(map(len, series.measures.values()))
     width = length * rows // _LEVELS
 
-    def moved(spans: Sequence[Span[V]], most: int = _TERMS) -> list[tuple[int, int, V]]:
+    def moved[V: (float, str)](spans: Sequence[Span[V]], most: int = _TERMS) -> list[tuple[int, int, V]]:
         return [(begin - origin, end - origin, value) for begin, end, value in spans[:most]]
 
     def levels(spans: Sequence[Span[float]]) -> list[tuple[int, int, float]]:

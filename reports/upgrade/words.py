@@ -1,7 +1,5 @@
 """Words for a rolling upgrade: its steps, what they cost, and where among them an anomaly appeared."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """What a user can do about an unknown verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

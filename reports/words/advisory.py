@@ -1,7 +1,5 @@
 """Words on the findings of advisory checks, for all reports."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Says who is to blame in a run whose library ran behind a driver. For other runs, each text is empty."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.library.blame import blames_cluster
 from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.library.review import ACCUSATIONS, WITHDRAWN

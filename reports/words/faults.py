@@ -4,8 +4,6 @@ Measurements are any JSON object. Keys named ``before``, ``during`` or ``after``
 ``wall_before_ms``) say when a value was measured, at any depth.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

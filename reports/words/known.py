@@ -1,7 +1,5 @@
 """What reports say about accepted anomalies: which bug explains them, and which entries are out of date."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

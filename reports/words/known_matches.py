@@ -1,7 +1,5 @@
 """How often the anomalies of a campaign matched each accepted bug."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Chooses the incident and the anomaly with which headline, summary and story all begin."""
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Which consistency models hold and which are broken: as a table, and as the boundary between them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

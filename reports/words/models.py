@@ -1,7 +1,5 @@
 """What each consistency model promises, in a sentence."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _LEVELS: Final = {

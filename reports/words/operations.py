@@ -1,7 +1,5 @@
 """Operations as a reader sees them: a name, a title, the facts that matter, and the trace for Jaeger or the like."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Words for the server events that a run reached: their table, and the line that names the missing events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Says what the tested release is known to have: in one line, and as a section of a report."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What a report says about its runs: the facts in its header, and the settings that applied."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 import shlex
@@ -86,7 +84,7 @@ def _date(folder: RunFolder) -> str:
         else:
             origin = read_if_sound(folder.origin, dict[str, Any]) or {}
             began = dt.datetime.fromtimestamp(origin["epoch_ns"] // SECOND, dt.UTC)
-    except (LookupError, TypeError, ValueError, OverflowError, OSError):
+    except LookupError, TypeError, ValueError, OverflowError, OSError:
         return ""
     return f"{began:%Y-%m-%d %H:%M} UTC"
 

@@ -1,7 +1,5 @@
 """Plain English for verdicts, consistency models, anomalies and the exits of servers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, get_args
 

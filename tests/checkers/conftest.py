@@ -1,7 +1,5 @@
 """Bank histories written by hand, one line for each entry."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER

@@ -1,7 +1,5 @@
 """One number is changed in the record of a sound run: a checker names what is wrong, or a usage error the line."""
 
-from __future__ import annotations
-
 import copy
 import random
 

@@ -1,7 +1,5 @@
 """Missing writes excuse other anomalies only if the client library is known to drop writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.client_library import DroppedWrites, excuse

@@ -1,7 +1,5 @@
 """A transaction that shows although client-go denied its commit is an anomaly of the client, and of nothing else."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The kind of a history is detected from its operations, for the whole corpus and without guessing."""
 
-from __future__ import annotations
-
 import gzip
 import random
 from pathlib import Path

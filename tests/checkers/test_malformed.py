@@ -1,7 +1,5 @@
 """Malformed histories of every kind end with a usage error that names the line: no anomaly, and no crash."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json

@@ -1,7 +1,5 @@
 """A process that goes on after an ``info`` keeps the order of its completed operations, and the ``info`` stays open."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

@@ -1,7 +1,5 @@
 """Locks that tikv-client never gets past are a finding about the client, and change no verdict."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.client_library import StuckLocks

@@ -4,8 +4,6 @@ The simulation follows client-go, the client of TiDB. All of these errors are de
 test looks up what its client does by name, so it fails too when a difference disappears.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.api.errors import Aborted, LockTimeout, WriteConflict

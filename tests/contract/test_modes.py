@@ -1,7 +1,5 @@
 """The contract in every way to commit and to read. The stand-in, tikv-client and SQL have only one of each."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.cluster.api.errors import KeyExists, WriteConflict

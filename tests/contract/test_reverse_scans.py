@@ -1,7 +1,5 @@
 """The contract of ``ScansReverse``, for the clients that have it."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -4,8 +4,6 @@ The runs on the stand-in say nothing about TiKV itself. They show that the simul
 the same interface; ``differences.py`` lists the exceptions.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

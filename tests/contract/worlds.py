@@ -3,8 +3,6 @@
 Each world runs ``work(world, cluster)``, and offers the few operations that a client cannot do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

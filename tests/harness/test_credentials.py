@@ -1,7 +1,5 @@
 """No output holds a credential. Every input that can hold one gets a marked secret; all servers are on loopback."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import gzip

@@ -1,7 +1,5 @@
 """Runs the nemesis against any cluster, without a workload."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.cluster.api import Cluster

@@ -1,7 +1,5 @@
 """Clusters of idle servers with the faults of the simulated cluster: fast, and tests can inspect all state."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any

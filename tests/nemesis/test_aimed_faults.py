@@ -1,7 +1,5 @@
 """Faults at the moment of a change: the order of their steps, their evidence, and when they may begin."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """The nemesis's client: targets, evidence, errors and the journal."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Clock faults: overlaps, restarts of processes, and targets that are down."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults that are injected and undone at the same time: each ends at its own time, and nothing stays in force."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

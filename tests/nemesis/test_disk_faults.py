@@ -1,7 +1,5 @@
 """Which disks the nemesis chooses, and what it asks of the cluster."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

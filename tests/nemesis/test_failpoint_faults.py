@@ -1,7 +1,5 @@
 """Which failpoints the nemesis sets, and where."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Healing restores the cluster, whatever was injected, in any order, and whatever failed in between."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Healing by a journal alone, without knowing which of its faults were really injected."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

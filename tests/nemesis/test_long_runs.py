@@ -1,7 +1,5 @@
 """The nemesis of a long run: overdue faults cost no time, and splits and merges go on."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

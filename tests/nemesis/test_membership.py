@@ -1,7 +1,5 @@
 """Rolling restarts, stores that join and leave, and faults that need a cluster like the one in Docker."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

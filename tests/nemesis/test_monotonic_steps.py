@@ -1,7 +1,5 @@
 """Steps of monotonic clocks: undoing one twice, or one that never happened, would be another step."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

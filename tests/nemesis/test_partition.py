@@ -1,7 +1,5 @@
 """Partitions: which links each shape cuts."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

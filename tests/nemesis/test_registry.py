@@ -1,7 +1,5 @@
 """The names of nemeses, and faults that a cluster does not support."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.cluster.api import (

@@ -1,7 +1,5 @@
 """The nemesis on clusters that are not TiKV: their nodes have other roles, and only processes and a network."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Schedules: the properties that hold for every seed."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 

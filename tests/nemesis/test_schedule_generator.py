@@ -1,7 +1,5 @@
 """The generator of a schedule: operations at their times, and retries."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 

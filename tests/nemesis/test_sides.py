@@ -1,7 +1,5 @@
 """Faults of the network with two sides: exactly the planned links are hit, and everything else knows that."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import product
 from types import SimpleNamespace

@@ -4,8 +4,6 @@ Without an argument, it takes those of a simulated run. With the folder of an in
 ``make pictures RUN=runs/latest``, it takes the picture of the README; adapt the caption there to that run.
 """
 
-from __future__ import annotations
-
 import io
 import shutil
 import sys

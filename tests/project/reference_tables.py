@@ -3,8 +3,6 @@
 A page marks each such table with ``<!-- generated: NAME -->`` and ``<!-- end -->``; ``TABLES`` has the names.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence

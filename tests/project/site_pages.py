@@ -6,8 +6,6 @@
   in the repository and on the site, and MkDocs checks it.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

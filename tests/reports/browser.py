@@ -1,7 +1,5 @@
 """Opens reports in Chromium. A test fails on any error in the console, broken policy or request of the page."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

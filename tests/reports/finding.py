@@ -1,7 +1,5 @@
 """A made-up finding on a real cluster: the read T3 gets T1's version of account 0, and misses that of T2."""
 
-from __future__ import annotations
-
 import datetime as dt
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs to report on, made up operation by operation: a small bank under faults, with or without a planted anomaly."""
 
-from __future__ import annotations
-
 import datetime as dt
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """No output turns the text of a user, or of the system under test, into markup or into a command."""
 
-from __future__ import annotations
-
 import re
 import xml.etree.ElementTree as ET
 

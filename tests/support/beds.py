@@ -1,7 +1,5 @@
 """The special test beds. Their tests run in ``make test-beds``, and not in ``make test-long``."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

@@ -1,7 +1,5 @@
 """A small Rust program with coverage counters, in place of TiKV. Its comments say which lines run at each start."""
 
-from __future__ import annotations
-
 import difflib
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What tests need beyond Python. A test that lacks it is skipped, and the last lines say what would enable it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import Counter

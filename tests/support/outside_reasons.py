@@ -5,8 +5,6 @@ that spoils every second one. So each reason needs evidence from another program
 own answer. To add a reason, find its cause in the folder of the run, and name the evidence here.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import re

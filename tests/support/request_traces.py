@@ -1,7 +1,5 @@
 """Writes request traces for tests and benchmarks, without Go."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reads docs/tutorial.md as a reader follows it: commands, their exit codes and output, and the files to edit."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

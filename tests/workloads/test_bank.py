@@ -1,7 +1,5 @@
 """The bank and the nemesis on the simulated cluster: what is set up, recorded and healed."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import msgspec

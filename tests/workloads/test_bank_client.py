@@ -1,7 +1,5 @@
 """The bank's client: what each outcome of the store becomes in the history, and what is kept of an operation."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """What the bank's processes are asked to do."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Which transfers are read back, in which order, and how often."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Records: what is read is exactly what was written for this account in this run, or it is corrupt."""
 
-from __future__ import annotations
-
 import itertools
 import json
 

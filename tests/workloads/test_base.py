@@ -1,7 +1,5 @@
 """What the base of workloads takes care of: keys, outcomes, initial values, and commits that the client dropped."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The workload ``http`` against real and simulated services, and mistakes in the mapping."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What a client of a payment service concludes from answers, one after the other."""
 
-from __future__ import annotations
-
 import itertools
 import json
 

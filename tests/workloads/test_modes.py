@@ -1,7 +1,5 @@
 """How transactions lock, commit and read: what is drawn for them, and what the history says of it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

@@ -1,7 +1,5 @@
 """Workloads by name: ours, those of installed packages, and classes of modules."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Which snapshots are judged when garbage is collected, and when a run proves that this happened."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The trace ids that a service receives are those that the report shows."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """Workloads that a user wrote: what they may leave out, and what a mistake in them says."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys

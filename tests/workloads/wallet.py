@@ -3,8 +3,6 @@
 The first argument is the name of one of them. Some transfers are slow, so that their clients give up and try again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

@@ -1,7 +1,5 @@
 """The bases of workloads that need some load on the cluster, but test something else."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from itertools import accumulate

@@ -4,8 +4,6 @@ An operation notes in its value what it has read and written so far. So the chec
 cancelled.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, cast

@@ -5,8 +5,6 @@ read tells exactly which write it saw, and the version order of an account is kn
 is unknown. The SHA-256 covers the run and the account too: a record under the wrong key is corrupt.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec
@@ -101,7 +99,7 @@ class RecordCodec:
             return last[1]
         try:
             stored = _DECODER.decode(data)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             raise CorruptRecord(account, data) from None
         record = AccountRecord(account, stored.balance, stored.version, stored.writer, stored.previous)
         # Comparing with what we would write checks the digest and the form at once.

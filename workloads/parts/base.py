@@ -16,8 +16,6 @@ An operation calls the method of its name with a new transaction and its value. 
 the completion. The operation ``read`` must not write. The base does everything else.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -209,7 +207,7 @@ class TxnWorkload:
         """Return the bytes under which the store has a key of the history; None if there can be no such key."""
         try:
             return self._keyspace.bytes_of(key)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
 
     def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:

@@ -1,7 +1,5 @@
 """Checks the class of a workload that a user wrote: its attributes, its methods, and what they return."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """The client of a workload: begins, commits and rolls back transactions, and says what became of each operation."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -9,7 +7,7 @@ import itertools
 import time
 import zlib
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 import msgspec
 
@@ -20,9 +18,6 @@ from quorumquake.harness.core.op import EPOCH, FAIL, INFO, OK, OPEN_US, Op
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.values import decode, encode, encode_appended
 
-T = TypeVar("T")
-P = ParamSpec("P")
-R = TypeVar("R", bound="Reads")
 Key = int | str
 
 REGIONS: Final = 4  # over which the keys of a run are spread
@@ -63,7 +58,7 @@ def _number_of(name: str) -> int:
     return int(first) if first.isdecimal() else zlib.crc32(name.encode())
 
 
-def _awaited(
+def _awaited[R: "Reads", **P, T](
     method: Callable[Concatenate[R, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[R, P], Coroutine[Any, Any, T]]:
     """Wrap an async method to record each coroutine in its object's ``calls``, so a missing ``await`` is detected."""
@@ -337,7 +332,7 @@ class TxnClient:
             earlier = [*earlier, last]
         self.notes = {**self.modes, "earlier": earlier} if earlier else dict(self.modes)
 
-    async def read(self, body: Callable[[api.Txn | api.Snapshot], Awaitable[T]]) -> T:
+    async def read[T](self, body: Callable[[api.Txn | api.Snapshot], Awaitable[T]]) -> T:
         """Run ``body`` in a transaction that only reads, or at an old snapshot if the operation wants a stale read."""
         read_from = self.modes.get("read_from", PLAIN["read_from"])
         if read_from == "stale":
@@ -358,7 +353,7 @@ class TxnClient:
         finally:
             await roll_back(txn)
 
-    async def _read_stale(self, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
+    async def _read_stale[T](self, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
         """Run ``body`` on a snapshot as old as the staleness, or at a replica's safe timestamp if the run wants it."""
         ts = await self.new_timestamp()  # the generator draws no stale read until this lies after the set-up
         if not reads_at_safe_ts(self.store):
@@ -377,7 +372,7 @@ class TxnClient:
         """
         return await self.store.current_timestamp() - (self.modes.get("staleness_ms", 0) << api.LOGICAL_BITS)
 
-    async def read_at(self, ts: int, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
+    async def read_at[T](self, ts: int, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
         """Run ``body`` on the snapshot at ``ts``, read from the replicas that the operation wants."""
         self._start_notes()
         snapshot = await self.store.snapshot(ts, self.modes.get("read_from", PLAIN["read_from"]))
@@ -386,7 +381,7 @@ class TxnClient:
         finally:
             self._note(start_ts=ts, read_sources=snapshot.read_sources)
 
-    async def transact(
+    async def transact[T](
         self, body: Callable[[api.Txn], Awaitable[T]], locks: api.Locks | None = None
     ) -> tuple[T, int | None]:
         """Run ``body`` in a transaction and commit it; return its result and the commit_ts.
@@ -419,11 +414,11 @@ class TxnClient:
             if is_open:
                 await roll_back(txn)
 
-    def _work(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> Awaitable[T]:
+    def _work[T](self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> Awaitable[T]:
         """Run ``body`` in ``txn``. If the store may wait for a connection, also note when the transaction was open."""
         return self._timed(body, txn) if waits_for_connections(self.store) else body(txn)
 
-    async def _timed(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> T:
+    async def _timed[T](self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> T:
         times = self.notes[OPEN_US] = [time.monotonic_ns() // 1000]  # all processes of a machine share this clock
         result = await body(txn)
         times.append(time.monotonic_ns() // 1000)

@@ -1,7 +1,5 @@
 """What a workload needs so that a long run can go on with fresh keys; see ``harness.features.epochs``."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from typing import Any, Self
 

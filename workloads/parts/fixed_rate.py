@@ -1,7 +1,5 @@
 """An open loop: operations are due at fixed times, whatever became of the earlier ones."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ TiKV steps over a few such records to reach the value. From 8 on it seeks instea
 change, and a reverse scan changes its method at 16. The bank's usual reads and checkers show whether that works.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, Final
 

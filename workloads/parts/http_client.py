@@ -1,7 +1,5 @@
 """The client of the workload ``http``: it uses a payment service as ``http_mapping.PaymentService`` says."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, Literal

@@ -5,8 +5,6 @@ in a question for its outcome, ``{account}`` in the set-up, ``{limit}`` in a cha
 placeholder becomes its value, for example a number.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, Literal
@@ -165,7 +163,7 @@ class BalancesRequest(RequestTemplate, forbid_unknown_fields=True, kw_only=True)
         try:
             found = jmespath.search(self.balances, content)
             return msgspec.convert(dict(found), dict[str, int], strict=True)
-        except (JMESPathError, TypeError, ValueError):
+        except JMESPathError, TypeError, ValueError:
             raise ValueError(
                 f"has no balances at {self.balances!r}, only {answer.start()}; expected {EXPECTED}"
             ) from None

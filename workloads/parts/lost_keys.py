@@ -1,7 +1,5 @@
 """Keys that must exist, because they were committed and no operation deletes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How transactions lock, commit and read: the modes of a run, from which each transaction draws its own."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final, get_args
 

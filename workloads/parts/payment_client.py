@@ -1,7 +1,5 @@
 """The client of ``payments``: the bank's transfers with their evidence and a deadline, and the pages of the audit."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from bisect import bisect_left

@@ -4,8 +4,6 @@ Reading back must wait until the run is over. A read resolves locks and moves th
 which would hide the very defects that the run looks for.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -7,8 +7,6 @@ A name is one of these:
 - ``my_package.my_module:MyWorkload``, found in the current folder or in an installed package.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import os

@@ -1,7 +1,5 @@
 """Writes the initial values of a workload, and does not return before they are surely there."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping

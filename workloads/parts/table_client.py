@@ -1,7 +1,5 @@
 """The client of the workload ``table``: the bank's client with TiDB's rows, an index, and selects."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import struct

@@ -1,7 +1,5 @@
 """Draws the queries of the workload ``table``. Each has only what TiDB combines; see docs/reference/table.md."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The values of workloads as a store has them: JSON, with the name of the transaction that wrote them."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec
@@ -25,7 +23,7 @@ def decode(data: bytes) -> tuple[Any, str]:
     """Return the value and its last writer. Damaged data is a value that no operation wrote; checkers report it."""
     try:
         return _DECODE(data)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         return _decode_appended(data)
 
 
@@ -33,5 +31,5 @@ def _decode_appended(data: bytes) -> tuple[Any, str]:
     try:
         first, *appended = _DECODE_PARTS(b"[%b%b]" % (_EMPTY if data.startswith(b",") else b"", data))
         return (first[0] + [element for element, _ in appended], appended[-1][1]) if appended else first
-    except (msgspec.DecodeError, TypeError, ValueError):
+    except msgspec.DecodeError, TypeError, ValueError:
         return data.decode(errors="backslashreplace"), ""

@@ -1,7 +1,5 @@
 """What the row of a disaster has besides the usual figures: its promise, its losses and its runbook."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

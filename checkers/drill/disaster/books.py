@@ -1,7 +1,5 @@
 """The transfers from before a forced recovery, with their commit times and what the audit found of them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -7,8 +7,6 @@
 - ``recovery-failed``: PD gave the unsafe recovery up, or a region did not serve after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What TiKV promised at the moment of a disaster. If the record is unclear, the weaker promise applies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Compares the first timestamp of a rebuilt PD with the timestamps that the lost PD had given out."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.drill.record import DrillRecord

@@ -13,10 +13,8 @@ anomaly                promise
 ``errors.py``, ``obstacles.py`` and ``locks.py`` judge the rest of an answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.fuzz.requests.errors import false_errors
@@ -27,8 +25,6 @@ from quorumquake.checkers.fuzz.requests.state import State
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent
 
 _EXISTS: Final = "a value"  # stands for the value in an answer that has only keys
-
-T = TypeVar("T")
 
 
 def judge_answers(history: History) -> Iterator[Violation]:
@@ -154,7 +150,7 @@ def _judge_lock(history: History, sent: Sent) -> Iterator[Fault]:
             yield "duplicate-insert", f"The lock at {ts} was granted for an insert of {key}, which had {actual}."
 
 
-def _item(answer: Message, name: str, index: int, otherwise: T) -> T:
+def _item[T](answer: Message, name: str, index: int, otherwise: T) -> T:
     items = answer.get(name, ())
     return items[index] if index < len(items) else otherwise
 

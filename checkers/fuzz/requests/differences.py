@@ -1,7 +1,5 @@
 """Compares what two builds, or two runs of one build, have answered to the same program."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ The lock, the record or the value that an error names exists at that moment, and
 errors differ between releases, so an error that has only a text is right if any of its possible causes holds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

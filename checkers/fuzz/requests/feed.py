@@ -11,8 +11,6 @@ program sends one request at a time, so the judge can demand more than in a run:
 - A resolved timestamp does not pass a lock, even if its transaction then does not commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the transactions of a program wanted to write, and which of them the MVCC records show as committed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

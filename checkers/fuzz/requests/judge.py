@@ -1,7 +1,5 @@
 """The verdict on a program of single requests, for one build or two."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

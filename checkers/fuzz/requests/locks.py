@@ -9,8 +9,6 @@ anomaly                promise
 =====================  ==========================================================================================
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

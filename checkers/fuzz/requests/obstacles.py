@@ -11,8 +11,6 @@ anomaly                promise
 =====================  ==========================================================================================
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from quorumquake.checkers.fuzz.requests.history import LOCKING, Fault, errors_in, start_of

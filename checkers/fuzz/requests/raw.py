@@ -1,7 +1,5 @@
 """The promise of RawKV to a single client: it behaves like a sorted dictionary whose keys can expire."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ each prewritten lock and each commit record. They do not always decide a pessimi
 grant to a waiting request, or a rollback record, which a later one may replace. For these the state has only bounds.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field

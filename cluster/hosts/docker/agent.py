@@ -5,8 +5,6 @@ carry any number of channels. A channel begins with a request and its answer, ea
 with its input, so also when the harness is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

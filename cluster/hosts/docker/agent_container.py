@@ -1,7 +1,5 @@
 """A helper container that runs ``agent.py``, and the connection to it through the API of the engine."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -11,7 +9,7 @@ import ssl
 import struct
 import threading
 from collections.abc import Coroutine, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import docker.errors
 import docker.types
@@ -21,8 +19,6 @@ from quorumquake.cluster.hosts.docker.engine import HELPER_PART, PART, Engine, r
 from quorumquake.cluster.hosts.docker.images import ensure_helper_image
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
-
-T = TypeVar("T")
 
 ANSWER_S: Final = 60  # also on a busy machine, and for the first request, which waits for Python to start
 _OUTPUT: Final = struct.Struct("!B3xI")  # how the engine wraps output: 1 or 2 for the stream, and the length
@@ -67,7 +63,7 @@ class AgentContainer:
             if self._attached is not None:
                 self._attached.close()
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    def submit[T](self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
         """Schedule a coroutine on the event loop that talks to the container; return its future. Thread-safe."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 

@@ -3,8 +3,6 @@
 A task has one path for all stores. So each store reaches the folder through its own link, which a fault redirects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

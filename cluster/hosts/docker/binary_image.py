@@ -1,7 +1,5 @@
 """Makes an image of a program that was built on this machine, with the shared libraries that it loads here."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import subprocess

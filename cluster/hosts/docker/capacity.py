@@ -1,7 +1,5 @@
 """What a Docker engine has for several clusters side by side."""
 
-from __future__ import annotations
-
 import math
 import os
 from contextlib import closing

@@ -3,8 +3,6 @@
 All functions block, and use only the engine's API. The program passes through a temporary file, never through memory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

@@ -1,12 +1,10 @@
 """The connection to the Docker engine: calls run in threads, and every error becomes one clear sentence."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable
 from functools import cached_property, partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import docker
 import docker.constants
@@ -17,8 +15,6 @@ from quorumquake.cluster.connections.tunnels import proxy_variables
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.machine_load import own_containers
 from quorumquake.harness.system.slot import current_slot
-
-T = TypeVar("T")
 
 TIMEOUT_S: Final = 60
 CONNECTIONS: Final = 32  # so that slow calls do not block others
@@ -78,11 +74,11 @@ class Engine:
         """Close the connections."""
         self.api.close()
 
-    async def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
+    async def call[T](self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a blocking Docker API function in a thread, and return its result. Raises like ``call_blocking``."""
         return await asyncio.to_thread(self.call_blocking, function, *arguments, **options)
 
-    def call_blocking(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
+    def call_blocking[T](self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a function of ``api``.
 
         Raises:

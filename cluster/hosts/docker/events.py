@@ -1,7 +1,5 @@
 """The starts and exits of servers, as the Docker engine reports them."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

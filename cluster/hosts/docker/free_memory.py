@@ -1,7 +1,5 @@
 """How much memory the containers of an engine can get. Swap does not count: a server that swaps misses its timeouts."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 

@@ -4,8 +4,6 @@ A helper container shares the network namespace of one node. It has the labels o
 with the cluster. If the harness is killed, its helpers end by themselves after ten minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -17,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import docker.errors
 
@@ -33,8 +31,6 @@ from quorumquake.cluster.linux.netns import find_program, is_privileged, no_own_
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import shield
-
-T = TypeVar("T")
 
 LIFETIME_S: Final = 600
 _REPLACE_AFTER_S: Final = LIFETIME_S - 60
@@ -250,7 +246,7 @@ class HelpedNamespace:
             self._folder.cleanup()
             self._folder = None
 
-    async def _in_helper(self, work: Callable[[HelperContainer], T]) -> T:
+    async def _in_helper[T](self, work: Callable[[HelperContainer], T]) -> T:
         """Call ``work`` with the helper container, in a thread, and return its result.
 
         A cancelled call waits for the thread, so that it cannot overlap with the next call.
@@ -266,7 +262,7 @@ class HelpedNamespace:
                     _close_sockets(task.result())
                 raise
 
-    def _work(self, folder: Path, work: Callable[[HelperContainer], T]) -> T:
+    def _work[T](self, folder: Path, work: Callable[[HelperContainer], T]) -> T:
         try:
             return work(self._current(folder))
         except docker.errors.NotFound:  # the helper was removed

@@ -1,7 +1,5 @@
 """A node in Docker: a pause container, which holds its network, and the container of its server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

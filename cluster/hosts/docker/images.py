@@ -1,7 +1,5 @@
 """The images of a cluster and of its helper containers: pulled if they are missing, or built here."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

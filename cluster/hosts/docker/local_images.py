@@ -1,7 +1,5 @@
 """Removes the images that were made of users' binaries, once no command and no container uses them."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

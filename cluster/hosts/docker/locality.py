@@ -4,8 +4,6 @@ The process ids, the addresses and the paths of a remote engine mean nothing her
 this machine does not reach its networks, even where the engine itself runs in ours, as it does since Docker 29.5.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -1,7 +1,5 @@
 """The logs of a cluster's containers, including containers that are gone."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Fits a new cluster into memory: it counts what the nodes need, and decides whether stores load debug information."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

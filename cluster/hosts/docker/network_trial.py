@@ -1,7 +1,5 @@
 """Chooses where a cluster in Docker tries the commands of network faults, to learn which of them work."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

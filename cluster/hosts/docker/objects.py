@@ -1,7 +1,5 @@
 """Our objects in Docker. They are found by their labels, because the process that created them may have ended."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib

@@ -3,8 +3,6 @@
 It reads a start time from ``/proc`` itself, because psutil's changes when someone sets the clock.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -57,7 +55,7 @@ def _start_of(pid: int) -> str:
     """When a process started, in clock ticks since the boot; empty if there is no such process."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return ""
 
 

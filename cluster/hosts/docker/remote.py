@@ -3,8 +3,6 @@
 All of it goes through the API of the engine, and needs nothing of Linux on this machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -4,8 +4,6 @@ A job is a helper container. One that changes the network joins the server's; on
 engine's socket. The engine starts the latter again if it is killed or the machine restarts, and then it only undoes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,20 +3,16 @@
 docs/reference/hosts-file.md describes it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 import msgspec
 
 from quorumquake.harness.config.toml_file import parse_toml, read_text, toml_value
 from quorumquake.harness.core.errors import UsageError, require_names
-
-T = TypeVar("T", bound=msgspec.Struct)
 
 DOCKER: Final = "docker:"
 SSH_URL: Final = re.compile(r"ssh://(?:(?P<user>[^\s@:/]+)@)?(?P<host>\w[\w.-]*)(?::(?P<port>\d{1,5}))?", re.ASCII)
@@ -146,7 +142,9 @@ def read_hosts(path: Path) -> HostsFile:
     return file
 
 
-def _tables(content: Mapping[str, Any], key: str, kind: type[T], where: str) -> Iterator[tuple[str, T]]:
+def _tables[T: msgspec.Struct](
+    content: Mapping[str, Any], key: str, kind: type[T], where: str
+) -> Iterator[tuple[str, T]]:
     tables = content.get(key, {})
     if not isinstance(tables, dict) or not all(isinstance(table, dict) for table in tables.values()):
         raise UsageError(f"{where}each of the {key} needs a table with its name: [{key}.NAME]")
@@ -156,7 +154,7 @@ def _tables(content: Mapping[str, Any], key: str, kind: type[T], where: str) -> 
         yield name, _convert(table, kind, f"{where}[{key}.{name}]: ")
 
 
-def _convert(table: Mapping[str, Any], kind: type[T], where: str) -> T:
+def _convert[T: msgspec.Struct](table: Mapping[str, Any], kind: type[T], where: str) -> T:
     require_names("key", table, kind.__struct_encode_fields__, where)
     try:
         return msgspec.convert(table, kind)

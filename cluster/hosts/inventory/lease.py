@@ -3,8 +3,6 @@
 A renewal is the signal USR1. The job counts seconds by sleeping, so it needs neither a clock nor a connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

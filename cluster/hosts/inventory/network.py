@@ -4,8 +4,6 @@ The rules are in a chain of their own, and match only TCP on the ports of the se
 drop packets where these arrive. Nodes that share an address cannot be told apart, so links are those between addresses.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence

@@ -3,8 +3,6 @@
 The log files count too: PD and TiKV write a panic there, and neither to the journal nor to the engine.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

@@ -1,7 +1,5 @@
 """All nodes of a hosts file: reserves them for one run, says what works on them, and heals them."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import time

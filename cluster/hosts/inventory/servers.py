@@ -1,7 +1,5 @@
 """Kills, stops and pauses of the inventory's servers, and the user's own faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

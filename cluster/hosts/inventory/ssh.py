@@ -1,7 +1,5 @@
 """Commands by SSH, with the user's configuration, agent, jump hosts and known hosts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ A job is a transient unit with a folder in /run, so nothing of it survives a reb
 it ends. The folder stays only if that fails.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A namespace of Kubernetes and its pods. kr8s reads the kubeconfig, or in a pod the service account, and connects."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,8 +3,6 @@
 A server is PID 1 of its container, and so ignores signals from inside its pod. A job is a process with a folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import shlex

@@ -1,7 +1,5 @@
 """A server in a pod. The name stays when the pod is replaced, while its address and its helpers change."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -3,8 +3,6 @@
 A run needs rights in the namespace. ``new k8s`` writes them, and each run checks them before it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """The pods of one cluster, and the faults of their processes. The kubelet decides how long a kill lasts."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Collection, Mapping

@@ -9,8 +9,6 @@ The patch is the only record of a skew. So another harness can find and undo it,
 This is our own code, because libfaketime must be loaded at the start, and Go's programs bypass it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -6,8 +6,6 @@ two instructions that lead to the code, and then describes the function.
 The code does not ask which clock a deadline refers to: a wall clock shows decades, and a monotonic one the uptime.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ this, because it gives the kernel durations.
 That code stays until the process ends, because a waiting thread returns into it. With true clocks it changes nothing.
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 import time

@@ -6,8 +6,6 @@ loop could delay each of them by 5 ms if it got the lock (``sys.getswitchinterva
 Only the thread that traces another thread can control it. When the tracing thread ends, the kernel releases the other.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import time

@@ -14,8 +14,6 @@ All threads continue in the end, even after an error. The kernel ensures that, t
 `ptrace.py`). So every change runs in a thread that ends afterwards.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time
@@ -106,7 +104,7 @@ class StoppedProcess:
         try:
             self._stat = os.open(f"/proc/{self.pid}/stat", os.O_RDONLY | os.O_CLOEXEC)
             self.memory = os.open(f"/proc/{self.pid}/mem", os.O_RDWR | os.O_CLOEXEC)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             raise ProcessEnded(self.pid) from None
         except PermissionError:
             raise EnvironmentFailure(f"writing to the memory of process {self.pid} needs root") from None
@@ -134,7 +132,7 @@ class StoppedProcess:
         while True:
             try:
                 tids = [int(task.name) for task in Path(f"/proc/{self.pid}/task").iterdir()]
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 raise ProcessEnded(self.pid) from None
             for tid in tids:
                 if tid not in self._threads and tid not in self._ended:
@@ -329,6 +327,6 @@ def _status(pid: int, tid: int) -> dict[str, str]:
     """The fields of ``/proc/PID/task/TID/status``; empty if the thread has ended."""
     try:
         lines = Path(f"/proc/{pid}/task/{tid}/status").read_text().splitlines()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return {}
     return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}

@@ -7,8 +7,6 @@ The patch lies in the unused space at the end of the image, and the functions of
 for the true time and adds an error, which it computes from numbers beside it. ``ClockSettings`` holds these numbers.
 """
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import io
@@ -77,7 +75,7 @@ def vdso_address(pid: int) -> int:
     while True:
         try:
             vector = Path(f"/proc/{pid}/auxv").read_bytes()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             raise ProcessEnded(pid) from None
         if not vector:
             raise ProcessEnded(pid)

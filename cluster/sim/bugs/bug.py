@@ -10,16 +10,12 @@ this bug runs:
         return None
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
-
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Replacement(Struct, frozen=True):
@@ -53,7 +49,7 @@ class Bug(Struct, frozen=True):
     options: Mapping[str, Any] = {}
     replacements: list[Replacement] = []
 
-    def replaces(self, owner: Any, name: Any) -> Callable[[Function], Function]:
+    def replaces[Function: Callable[..., Any]](self, owner: Any, name: Any) -> Callable[[Function], Function]:
         """Decorate the wrong version of a function, method or property. Its first argument is the right version.
 
         Args:

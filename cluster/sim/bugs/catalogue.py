@@ -1,7 +1,5 @@
 """All planted bugs, by name. Each is in one place in the other modules of this folder."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

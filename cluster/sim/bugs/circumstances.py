@@ -4,8 +4,6 @@ Faults cause this too, but rarely. So these bugs cause it themselves, in a few t
 cluster survives it: ``tests/cluster/sim/test_bugs.py`` plants the bad luck without the bugs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

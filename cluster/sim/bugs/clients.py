@@ -1,7 +1,5 @@
 """Planted bugs of the client: commits that it repeats or reports wrongly, and locks that it does not resolve."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Planted bugs of the change feed. Every read of the cluster stays right, so only ``--change-feed`` finds them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Planted bugs of PD: timestamps that go back when its leader changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

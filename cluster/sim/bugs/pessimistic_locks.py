@@ -1,7 +1,5 @@
 """Planted bugs of pessimistic locks: locks that are granted too easily, and keys that are not locked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

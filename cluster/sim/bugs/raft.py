@@ -3,8 +3,6 @@
 They are bugs of TiKV alone, because real PD uses another implementation of Raft.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Planted bugs of reads: locks that they ignore, and replicas that are behind."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 from weakref import WeakKeyDictionary

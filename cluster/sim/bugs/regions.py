@@ -1,7 +1,5 @@
 """Planted bugs of regions: merges and splits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 from weakref import WeakKeyDictionary

@@ -1,7 +1,5 @@
 """Planted bugs that the workload ``scans`` finds: they need long values, deleted keys or reverse scans."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 from weakref import WeakKeyDictionary

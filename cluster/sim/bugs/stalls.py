@@ -1,7 +1,5 @@
 """Planted bugs that only the probes see: the cluster stops serving, or a replica is wrong where no client reads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

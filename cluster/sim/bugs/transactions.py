@@ -1,7 +1,5 @@
 """Planted bugs of transactions: prewrite, commit, rollback, and the client's part in them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """What the builds of the drivers share: the lock on the cache, and the handling of a user's checkout."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import functools

@@ -1,7 +1,5 @@
 """Identifies a user's checkout of a client library (``--client-source``), without writing into it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

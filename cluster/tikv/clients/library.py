@@ -1,7 +1,5 @@
 """The client libraries for real clusters, as ``--client`` names them, and ``connect`` for applications."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Callable, Sequence

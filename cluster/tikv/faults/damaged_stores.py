@@ -1,7 +1,5 @@
 """The ability ``Files``: damages the files of one store at a time, and then replaces that store by an empty one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Sets and removes the failpoints of stores through their status ports, and reads in their logs which ones fired."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """Damages the files on the disk of a store that does not run. All functions block."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

@@ -1,7 +1,5 @@
 """Reports which stores have replicas of a region, and transfers its leadership to a chosen store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Changes the settings of running stores through their status ports, as TiDB's ``SET CONFIG`` does."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

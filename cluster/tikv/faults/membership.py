@@ -1,7 +1,5 @@
 """The ability ``Membership``: lets stores join a running cluster, and leave it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 

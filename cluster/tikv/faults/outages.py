@@ -1,7 +1,5 @@
 """The ability ``Outages`` for a TiKV that the run has created: idle regions, and the replacement of dead servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@ stores. A store finds it by gRPC's environment variables for a proxy. No packet 
 other faults bypass the relay, and nothing is left to undo if the harness dies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The ability ``RegionOrders``, by PD's HTTP API."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 from quorumquake.cluster.api.region_orders import Role

@@ -4,15 +4,13 @@ Methods take keys as clients know them. PD stores keys as TiKV sorts them, after
 (``PdApi.encode``), and the bounds of a ``PdRegion`` are in that form. Raw keys outside a keyspace stay as they are.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re
 import ssl
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 from urllib.parse import quote
 
 import httpx
@@ -24,8 +22,6 @@ from quorumquake.cluster.tikv.settings.disk_size import is_low_space
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.system.aio import until
-
-T = TypeVar("T")
 
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
 _REFUSED_ORDER: Final = re.compile("failed to add operator|has abnormal peer|operator not found")
@@ -123,7 +119,7 @@ class Preloaded(msgspec.Struct, frozen=True):
     replicas: dict[int, int] = {}
 
 
-async def until_pd(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
+async def until_pd[T](ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
     """Ask PD repeatedly until ``holds`` accepts its answer; return the last answer.
 
     If the limit passes first, that is an answer which ``holds`` rejected, or None if the last question failed. No

@@ -1,7 +1,5 @@
 """A cluster whose stores have labels: its zones, and the wait until PD has spread the replicas by them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Moves the leaders away from a server before it stops, for upgrades and rolling restarts."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from typing import Final

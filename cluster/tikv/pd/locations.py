@@ -3,8 +3,6 @@
 A location has a store's value for each of PD's ``location-labels``. Like PD, this ignores their case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

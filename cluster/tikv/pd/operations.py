@@ -1,7 +1,5 @@
 """Faults that PD carries out, and stores that join or leave. Each is verified by what PD reports afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

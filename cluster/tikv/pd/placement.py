@@ -1,7 +1,5 @@
 """Placement rules of a real cluster, which spread the replicas of every region over the zones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Waits until a new cluster serves, and distributes its regions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """The calls of PD with which an operator watches DR Auto-Sync and evictions, and recovers a cluster by force."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

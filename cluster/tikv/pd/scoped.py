@@ -1,7 +1,5 @@
 """PD of a cluster that belongs to the user. Requests that change something concern only the regions of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import quote, urlsplit

@@ -1,7 +1,5 @@
 """The nodes and the placement rules of the two sites of DR Auto-Sync."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The URL of a cluster, ``pd://HOST:PORT[,HOST:PORT...]``."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the settings of DR Auto-Sync in the user's files: a topology, and ``--pd-config`` over it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import Table, value_at

@@ -1,7 +1,5 @@
 """How large the disk of a server is, and how much of it the server keeps in reserve. Its configuration decides."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import tomllib

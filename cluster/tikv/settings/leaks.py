@@ -1,7 +1,5 @@
 """Reads the timers that decide the bounds for leaks from the settings of TiKV."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

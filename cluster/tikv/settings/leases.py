@@ -5,8 +5,6 @@ quickest election takes one tick less. TiKV's default lease is exactly that long
 followers' clocks are fast, the old leader then still serves reads when a new one has been elected.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at

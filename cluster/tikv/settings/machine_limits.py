@@ -3,8 +3,6 @@
 The functions ``for_...`` return the added settings by the reason for them, which the user sees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

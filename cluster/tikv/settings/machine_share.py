@@ -3,8 +3,6 @@
 Quotas stay, because they take no memory, and a smaller one would refuse requests that the deployment serves.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 import re

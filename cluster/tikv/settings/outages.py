@@ -1,7 +1,5 @@
 """The timers with which PD replaces the replicas of a dead store within one outage, and TiKV removes the old ones."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at

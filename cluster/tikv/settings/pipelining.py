@@ -1,7 +1,5 @@
 """Whether a run can commit in TiKV's pipelined way, in which a transaction writes its locks before it commits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.config.options import RunSpec

@@ -1,7 +1,5 @@
 """Says why TiKV refuses settings: from the output of its config check, or before the start from known conflicts."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

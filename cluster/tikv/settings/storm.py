@@ -1,7 +1,5 @@
 """The settings with which regions split, move and merge many times a second. None changes what TiKV promises."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.outages import replacement_timers

@@ -1,7 +1,5 @@
 """Reads the timers that decide the bound for stalls from the settings of TiKV and PD."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

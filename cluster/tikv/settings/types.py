@@ -1,7 +1,5 @@
 """The types of the settings with which the harness computes. The servers themselves check all other keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads and combines the settings in a configuration of TiKV or PD. A key is a path with dots."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping
 from typing import Any

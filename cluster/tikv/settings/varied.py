@@ -4,8 +4,6 @@ Each value keeps TiKV's promises, and is valid beside all the others. Nothing he
 elections. A run leaves out the keys that its release lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The settings of a new cluster whose servers may differ: in their labels, and in the settings of a topology."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Final
 

@@ -5,8 +5,6 @@ lists each key that could escape them, or that names something of another deploy
 from 7.5 on; ``docs/reference/server-settings.md`` also lists the keys that need no rule.
 """
 
-from __future__ import annotations
-
 import copy
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Makes sure that each value of ``--set`` takes effect. TiKV and PD themselves ignore a key that they do not know."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """The layout of a cluster that the harness creates: nodes, addresses, images, command lines and configuration."""
 
-from __future__ import annotations
-
 import functools
 import importlib.resources
 import ipaddress
@@ -11,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+lazy import tomlkit
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.settings.auto_sync import AUTO_SYNC
@@ -150,8 +149,6 @@ def config_of(
         layers = [_pd_layer(options)]
     if fitted is None and not any(layers) and not options.topology and not options.set:
         return _plain_config(options, role)
-    import tomlkit  # noqa: PLC0415 (slow, and only needed here)
-
     below = plain_settings(options, role) if fitted is None else fitted
     return tomlkit.dumps(functools.reduce(laid_over, layers, below)).encode()
 

@@ -1,9 +1,7 @@
 """The placement rules of a new cluster, and which stores can satisfy them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.cluster.tikv.pd.locations import domain_of, location_of
 from quorumquake.cluster.tikv.pd.two_sites import members_among, rules_of
@@ -13,8 +11,6 @@ from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.placement import Rule
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, escaped, listed, printable
-
-Store = TypeVar("Store", bound=Hashable)
 
 _USES_RULES: Final = "replication.enable-placement-rules"
 
@@ -37,7 +33,9 @@ def preferred_members(options: DockerOptions) -> list[str]:
     return [member for member, priority in priorities.items() if priority == max(priorities.values())]
 
 
-def stores_for(rules: Sequence[Rule], candidates: Callable[[Rule], Iterable[Store]]) -> list[Store] | None:
+def stores_for[Store: Hashable](
+    rules: Sequence[Rule], candidates: Callable[[Rule], Iterable[Store]]
+) -> list[Store] | None:
     """Choose a store for each replica among the ``candidates`` of its rule, earlier ones first; None if too few."""
     taken: dict[Store, Rule] = {}
 

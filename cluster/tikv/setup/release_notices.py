@@ -1,7 +1,5 @@
 """What a user must know about the settings of stores on one release: ignored limits, and a setting with a bug."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Each function returns an empty text if the cluster has one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.cluster.api.zones import Zones

@@ -1,7 +1,5 @@
 """How long the servers of a new cluster may take to stop."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.cluster.hosts.host import STOP_S

@@ -4,8 +4,6 @@ The keys in a user's file stay as they are, unless an option or a rule in ``fitt
 harness adds only keys without which this machine or this run cannot work.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple

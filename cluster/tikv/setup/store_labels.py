@@ -1,7 +1,5 @@
 """Chooses the labels of the stores in a new cluster, and refuses those with which PD could not place the replicas."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 A tag can be anything. So the programs themselves say their versions.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Awaitable, Callable, Sequence

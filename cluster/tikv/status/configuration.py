@@ -1,7 +1,5 @@
 """Reads the settings that are in force on a store."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 

@@ -3,8 +3,6 @@
 A counter starts again with its process, so a store is also read just before a fault ends it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

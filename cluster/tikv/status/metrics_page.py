@@ -1,7 +1,5 @@
 """Fetches a store's page of metrics, and counts the events that it shows."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

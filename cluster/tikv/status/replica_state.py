@@ -3,8 +3,6 @@
 PD is no substitute: it calls a replica pending only if the replica needs a snapshot, and it sees no prepared merge.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from typing import Any

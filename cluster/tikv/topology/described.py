@@ -1,7 +1,5 @@
 """What the readers of TiUP's and TiDB Operator's files have found."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the TidbCluster in a manifest for Kubernetes, as TiDB Operator 1.6 does."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import value_at

@@ -1,7 +1,5 @@
 """Reads the file of ``--topology``. Its hosts, paths and secrets go no further, so no run can use or store them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

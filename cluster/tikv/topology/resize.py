@@ -3,8 +3,6 @@
 Each step leaves a deployment that fits as it is. So a stored one gives the same cluster again, and the same notes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

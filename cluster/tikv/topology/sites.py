@@ -1,7 +1,5 @@
 """Finds the two sites of DR Auto-Sync in the user's files, or invents them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

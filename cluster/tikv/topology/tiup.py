@@ -4,8 +4,6 @@ The keys are those of TiUP's ``pkg/cluster/spec``. Like TiUP, this refuses a key
 indentation would lose settings without a word.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import each_setting, laid_over

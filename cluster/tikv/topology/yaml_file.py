@@ -1,18 +1,14 @@
 """Reads the YAML files of users, with one set of messages for all that can be wrong with them."""
 
-from __future__ import annotations
-
 import math
 import re
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import yaml
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import YAML_NESTING, YAML_VALUES
 from quorumquake.harness.core.text import printable
-
-T = TypeVar("T")
 
 _TAG: Final = "tag:yaml.org,2002:"
 _FALSE_SPACES: Final = {"\t": "the tabs", "\xa0": "the non-breaking spaces"}
@@ -95,12 +91,12 @@ def _why_invalid(error: Exception, text: str) -> str:
     return f"it is not valid YAML: {str(error).splitlines()[0]}"
 
 
-def part(table: dict[Any, Any], key: str, kind: type[T], where: str = "") -> T:
+def part[T](table: dict[Any, Any], key: str, kind: type[T], where: str = "") -> T:
     """Return the value of a key; an empty one if it has none. Raise a UsageError if it is of another type."""
     return of_type(table.get(key), kind, f"{where}.{key}" if where else key)
 
 
-def of_type(value: Any, kind: type[T], name: str) -> T:
+def of_type[T](value: Any, kind: type[T], name: str) -> T:
     """Return a value, or an empty one for None. Raise a UsageError with its ``name`` if it is of another type."""
     if value is None:
         return kind()

@@ -1,7 +1,5 @@
 """``doctor`` on the client libraries of TiKV: which are built, and which this machine can build."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

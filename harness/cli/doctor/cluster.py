@@ -1,7 +1,5 @@
 """``doctor --cluster pd://...``: connects to a cluster as a run would, and reads one key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path

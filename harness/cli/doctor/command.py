@@ -3,8 +3,6 @@
 It asks no registry and no Go proxy, so it is as quick in a closed network as elsewhere.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import importlib.util

@@ -1,7 +1,5 @@
 """One line of ``doctor``."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

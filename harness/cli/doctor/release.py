@@ -1,7 +1,5 @@
 """The line of ``doctor`` on the known bugs of the release that a run would test."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The course of a disaster: its prelude, the loss of the servers, and the recovery."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

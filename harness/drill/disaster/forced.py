@@ -1,7 +1,5 @@
 """Recovers a cluster by force, after it has lost most of its stores, or its first site."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """The faults of a disaster as operations of the nemesis, and the link between the two sides of its cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """What a disaster needs of the options and of the servers, and how long it takes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

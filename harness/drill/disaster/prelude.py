@@ -1,7 +1,5 @@
 """Carries out the steps of ``--prelude``, which lead to the moment of a disaster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

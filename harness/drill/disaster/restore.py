@@ -1,7 +1,5 @@
 """Backs the accounts up, and restores them into a new cluster after the loss of the old one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from functools import partial

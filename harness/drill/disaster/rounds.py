@@ -1,7 +1,5 @@
 """Rounds with a disaster. Each draws the load, and the steps that lead to its moment."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Records the steps of a recovery with their times and commands."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any

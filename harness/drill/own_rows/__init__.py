@@ -1,7 +1,5 @@
 """The drill's own rows. Each is a scenario in this folder, with faults and no options."""
 
-from __future__ import annotations
-
 import functools
 import tomllib
 from pathlib import Path

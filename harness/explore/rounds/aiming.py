@@ -1,7 +1,5 @@
 """Aims three quarters of a search at the components that ``--diff`` changes. It has no part in any verdict."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase

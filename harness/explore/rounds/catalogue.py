@@ -1,7 +1,5 @@
 """The sorts of rounds. They are loaded by name, because a capability such as ``backups`` has its own folder."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 from typing import Final
 

@@ -4,8 +4,6 @@ Here ``given`` has the options that the user has fixed, ``lacking`` is the resul
 is the earlier round of which the new round is a variant.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Begins or continues a search on real servers, and prints what it has found."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import math

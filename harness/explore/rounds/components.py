@@ -1,7 +1,5 @@
 """The components of TiKV by their paths, each with the rounds and the failpoints that reach its code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple

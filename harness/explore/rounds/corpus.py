@@ -3,8 +3,6 @@
 Each search writes only its own file, so searches can share the folder without a lock.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The base of all sorts whose rounds are deep runs of a workload: their spec, their run, and their scenario."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections import Counter

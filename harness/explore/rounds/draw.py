@@ -1,7 +1,5 @@
 """Draws the next round of a search, from the sort whose turn it is."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

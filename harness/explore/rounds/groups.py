@@ -1,7 +1,5 @@
 """Groups rounds by their findings, and decides how much evidence a search keeps of each group."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The states that few rounds have reached estimate how many the next such round wi
 see Böhme, "STADS", TOSEM 2018). A guide only chooses among rounds, and has no part in any verdict.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Says which new broken rules a search has found, and whether a client has seen their harm."""
 
-from __future__ import annotations
-
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count

@@ -1,7 +1,5 @@
 """Leaves the triggers of known bugs out of a search with ``--only-new``, if no record could prove their causes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Chooses how long a round tests, from the remaining time and from the overhead of earlier rounds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from statistics import median, median_low

@@ -3,8 +3,6 @@
 Each round has a new cluster, so no lock, fault or damaged file of one round can reach the next.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """The order for one round, which a search sends to a machine, and the helpers with which all sorts carry it out."""
 
-from __future__ import annotations
-
 import math
 import traceback
 from collections.abc import Mapping

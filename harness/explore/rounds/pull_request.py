@@ -1,7 +1,5 @@
 """What ``--against`` and ``--diff`` add to the beginning and the end of a search."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe

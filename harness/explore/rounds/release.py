@@ -1,7 +1,5 @@
 """Fits the faults of a round to the release of TiKV that the search tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

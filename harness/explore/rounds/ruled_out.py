@@ -1,7 +1,5 @@
 """Says which rounds the user's own cluster rules out: its topology, its settings, and its size."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

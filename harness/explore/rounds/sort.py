@@ -1,7 +1,5 @@
 """The interface of a sort of round: when it can draw, what it draws, how it runs, and how its findings repeat."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The trials of a search on real servers: draws a round for each idle machine, and records the rounds that end."""
 
-from __future__ import annotations
-
 import io
 import math
 import time

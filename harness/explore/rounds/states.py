@@ -3,8 +3,6 @@
 A state has no id, address or time, so that two rounds which do the same reach the same states.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import sys

@@ -1,7 +1,5 @@
 """Adds up the rounds of a search: its exit code, its totals, and what the rounds of each finding have in common."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finds out what the Docker engine of one machine offers to a search."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The tally of a search on real servers: what it has drawn for each round, and what the round showed."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 import msgspec

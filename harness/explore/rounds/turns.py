@@ -1,7 +1,5 @@
 """Decides which sort draws the next round: first each sort once, and then the sort furthest behind its share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from statistics import fmean

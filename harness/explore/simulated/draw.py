@@ -5,8 +5,6 @@ in generations of a fixed size. A run depends on the seed, on its number, and on
 on how many runs are carried out at a time.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

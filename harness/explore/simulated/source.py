@@ -1,7 +1,5 @@
 """The trials of a simulated search, and what it keeps of their findings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The tally of a simulated search. It names runs by their numbers, because the seed reproduces each run."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated, Literal

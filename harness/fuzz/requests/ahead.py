@@ -1,7 +1,5 @@
 """Draws the next batch of programs in another process, while the stores answer the present one."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import math

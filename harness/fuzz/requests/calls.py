@@ -1,7 +1,5 @@
 """Decides which kinds of single requests the builds get: only the kinds that every build certainly has."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS

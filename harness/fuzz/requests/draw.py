@@ -3,8 +3,6 @@
 Each program omits some random kinds of steps, so that the remaining kinds meet more often (swarm testing).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The edits by which the shrinker simplifies a program of single requests. The clients skip any unlawful step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Runs programs of single requests on one cluster, through the Go process that sends them."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,12 +1,10 @@
 """Turns the steps of a program into requests, without sending any: it yields each request, and gets its answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients import commits, events, locks, pipelined, raw, reads, resolver, upkeep
-from quorumquake.harness.fuzz.requests.clients.world import Client, Play, Skip, Stop, T, World, require
+from quorumquake.harness.fuzz.requests.clients.world import Client, Play, Skip, Stop, World, require
 from quorumquake.harness.records.fuzz.request_steps import KEYS, RAW, flags_of
 from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, Ask, Message, Sent
 from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome
@@ -154,7 +152,7 @@ def _close(world: World) -> Play[None]:
         yield from reads.scan(world, reader, Step(0, "scan", "".join(world.beside(start, KEYS))))
 
 
-def answered_by(answer: Callable[[Ask], Message], playing: Play[T]) -> T:
+def answered_by[T](answer: Callable[[Ask], Message], playing: Play[T]) -> T:
     """Run to the end with a store that answers at once, and return the result."""
     try:
         ask = next(playing)

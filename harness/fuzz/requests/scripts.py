@@ -1,7 +1,5 @@
 """What the clients of a drawn program try to do. Each reacts to its answers roughly as client-go does."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.world import Client, Inquiry

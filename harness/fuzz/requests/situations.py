@@ -3,8 +3,6 @@
 Drawing a program costs far less than running it. So a search draws several for each one that it runs.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """A program while it is drawn. Each step is played at once against a model of a store, whose answers guide the next."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterator, Mapping
 
 from quorumquake.cluster.request_model.store import ModelStore

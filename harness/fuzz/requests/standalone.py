@@ -1,7 +1,5 @@
 """Chooses the requests for the standalone Go program of a finding."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.fuzz.requests.judge import OTHER_BUILD
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import standalone_source

@@ -5,8 +5,6 @@ stretch has timestamps of its own, and holds the *turn* while it may still need 
 next stretch, whose timestamps are higher. A stretch is the part of a program between two pauses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

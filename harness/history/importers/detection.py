@@ -1,13 +1,11 @@
 """Detects the format of a file, and translates the files that are not plain."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
 import re
 from collections.abc import Callable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from quorumquake.harness.core.encoding import UTF_16, decode
 from quorumquake.harness.core.errors import UsageError
@@ -36,10 +34,8 @@ _JSON: Final = re.compile(rb"\s*(?:\[\s*)?\{")
 _WORKBOOK: Final = (b"[Content_Types].xml", b"opendocument.spreadsheet", b"xl/workbook")
 _OLD_WORKBOOK: Final = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
 
-_T = TypeVar("_T")
 
-
-def with_meaning(work: Callable[[Source], _T], source: Source, given: Given) -> _T:
+def with_meaning[T](work: Callable[[Source], T], source: Source, given: Given) -> T:
     """Return ``work(source)``; if the file is not in Jepsen's words, translate it and pass the translation.
 
     ``work`` may run twice, because it can raise ``Unusual`` in the middle of the file.

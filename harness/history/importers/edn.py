@@ -10,8 +10,6 @@ become floats, and ``##Inf`` and ``##NaN`` become None.
 We do not use edn-format 0.8: it takes 6 times as long, and refuses ``#"regex"`` and tags that are not registered.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any, Final, NamedTuple

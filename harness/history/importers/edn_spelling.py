@@ -7,8 +7,6 @@ the result is either JSON with the value that ``edn.read_value`` returns, or no 
 We do not use edn-format 0.8: it takes 11 times as long for a history of transactions.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re
@@ -131,7 +129,7 @@ def _find_keys(before_element: Mask, ends: Integers) -> tuple[Integers, Integers
     restarts at ``ends``, the ends of the outermost collections, because a set or a wrong map can have an odd number.
     """
     places = np.flatnonzero(before_element[: ends[-1]])
-    borders = np.append(0, np.searchsorted(places, ends))
+    borders = np.append([0], np.searchsorted(places, ends))
     values = np.flatnonzero((np.arange(len(places)) - np.repeat(borders[:-1], np.diff(borders))) & 1)
     return places[values - 1] + 1, places[values]
 

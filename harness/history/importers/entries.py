@@ -12,8 +12,6 @@ differs from the position and the name of a process. In a file with only complet
 before it.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from array import array

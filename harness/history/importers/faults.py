@@ -6,8 +6,6 @@ other names: it ends a ``kill``, but it begins what ``stop`` ends. If a history 
 which is which. Then, and after operations with other names, it is unclear which faults are in force.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

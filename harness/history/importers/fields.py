@@ -4,8 +4,6 @@ The fields that are not read stay in ``ext``, and the result names them. One tha
 that are read raises a doubt.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping

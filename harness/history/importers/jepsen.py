@@ -1,7 +1,5 @@
 """Reads Jepsen's histories in EDN."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

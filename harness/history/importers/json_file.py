@@ -1,7 +1,5 @@
 """Reads JSON of other tools: objects on lines of their own, over several lines, or in one array."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator

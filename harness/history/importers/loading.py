@@ -1,7 +1,5 @@
 """Loads a history from a file of any known format. This module implements ``other_tools.Importers``."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator, Sequence
 

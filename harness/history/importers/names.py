@@ -3,8 +3,6 @@
 ``--columns`` and ``--ignore-fields`` say what the names of one file mean.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Collection, Mapping

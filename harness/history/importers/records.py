@@ -4,8 +4,6 @@ Most files are plain: they say everything in Jepsen's words, so their records ar
 record that is not plain, ``Unusual`` hands the whole file to ``survey`` and ``entries``.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator, Sequence
@@ -203,7 +201,7 @@ class Plain:
     def _block(self, ops: Sequence[Op], records: RecordBlock, asked: dict[Any, Any]) -> Block:
         try:
             block = make_block(ops, records.start, records.lengths)
-        except (OverflowError, TypeError):
+        except OverflowError, TypeError:
             raise Unusual from None
         nemesis = [ops[at] for at in np.flatnonzero(block.process < 0).tolist()]
         if (block.time < UNSET).any() or any(op.process != NEMESIS for op in nemesis):

@@ -4,8 +4,6 @@ It reads each record as far as that is possible by itself or beside its invocati
 shows. ``entries`` makes the second pass.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

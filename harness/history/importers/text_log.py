@@ -5,8 +5,6 @@ before it, and other messages between operations. There are no indices, and the 
 lines are in order.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

@@ -3,8 +3,6 @@
 The reader follows one answer and records the others. A verdict counts only if these give it, too.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import IO, Final, NamedTuple

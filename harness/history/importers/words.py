@@ -1,7 +1,5 @@
 """The words that people and programs use for operations, outcomes and absent values, in files of every format."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterable

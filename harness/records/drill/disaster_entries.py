@@ -1,7 +1,5 @@
 """The entries that a disaster adds to ``drill.jsonl``. All times are those of the history, in ns."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

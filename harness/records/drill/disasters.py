@@ -1,7 +1,5 @@
 """The disasters of a drill, and the steps that can come before one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple

@@ -3,8 +3,6 @@
 All times are those of the history, in ns.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 import msgspec

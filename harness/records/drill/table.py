@@ -1,7 +1,5 @@
 """The result of one drill: what each failure has cost. Times are in seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """A row of a drill as its scenario has it. The spec of a run stores it, so no reader needs the file."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorumquake.harness.core.planned import PlannedFault

@@ -4,8 +4,6 @@ A step says what a client wants to do next, and not which bytes it sends. The cl
 answers that it has had, and skips a step that the protocol forbids. So any subset of a program's steps is lawful.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.records.fuzz.steps import Step

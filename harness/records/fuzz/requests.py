@@ -41,8 +41,6 @@ An event of the feed is a row of ``cdcpb``, ``{"resolved": ts}`` or ``{"error": 
 come, the answer has ``stalled``. A resolved timestamp is rounded down to a small one.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Literal, NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """The programs of ``quorumquake fuzz``, and what their steps return. The Go package ``steps`` carries them out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal
 

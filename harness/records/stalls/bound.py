@@ -1,7 +1,5 @@
 """The time within which a healthy majority must serve, derived from the timers of its cluster."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The entries of ``probes.jsonl``: what the probes saw, and under which faults. Times are ns since the run began."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

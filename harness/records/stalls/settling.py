@@ -1,7 +1,5 @@
 """What the operation ``settle`` records: the regions and locks that did not come to rest after the faults."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

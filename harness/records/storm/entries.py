@@ -1,7 +1,5 @@
 """``storm.jsonl``: the programs of a storm, and how each ended. Times are ns since the run began."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """The programs of a storm as text, such as ``split b; lose a to 2 append; merge a b``; see docs/reference/storms.md."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

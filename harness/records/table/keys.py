@@ -3,8 +3,6 @@
 A row's key has its account. An entry of the index has the balance and the account.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # "t" and the id of the table. The id is below TiDB's limit of 2^48, and spells our usual prefix.

@@ -4,8 +4,6 @@ A select is a ``read`` of the bank that names no account. Its value has a ``Quer
 a list of ``Part`` in ``parts``.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

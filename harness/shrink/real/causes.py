@@ -5,8 +5,6 @@ result. This is noisy group testing instead: each small set of kinds is a possib
 weight after each run. The weights only order the search; no result shows them.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """Carries out ``quorumquake shrink`` for a real run: runs the variants in Docker, and saves the best one."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import time

@@ -4,8 +4,6 @@ One failure selects a variant, and may be luck. So only the fresh runs after tha
 The search first measures a variant with few kinds of faults, and spends only the remaining time on smaller ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from statistics import fmean
 from typing import Any, Final, NamedTuple

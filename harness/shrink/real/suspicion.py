@@ -1,7 +1,5 @@
 """Estimates which faults of a run came close to its finding."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Makes the scenarios for the variants of a real run. Each of them runs on a new cluster in Docker."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Collection, Mapping
 from typing import Any, Final

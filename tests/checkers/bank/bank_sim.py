@@ -1,7 +1,5 @@
 """A small bank that may misbehave, and a judge of its histories that tries all orders."""
 
-from __future__ import annotations
-
 import copy
 
 from quorumquake.harness.core.op import Op

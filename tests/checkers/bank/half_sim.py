@@ -1,7 +1,5 @@
 """A bank on a store that is sound, driven through a client that may carry out a commit by half."""
 
-from __future__ import annotations
-
 from quorumquake.harness.core.op import Op
 from tests.checkers.conftest import follow
 

@@ -1,7 +1,5 @@
 """Banks without versions: all reads show one total, no balance is below zero or missing."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

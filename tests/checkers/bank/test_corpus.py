@@ -5,8 +5,6 @@ that the bank's own records carry can be told from that; a history in which the 
 reads was seen and could replace several versions is left out.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

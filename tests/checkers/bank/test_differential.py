@@ -1,7 +1,5 @@
 """The checker against a judge that tries all orders, on random small histories of a bank that may misbehave."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Commits that the client carried out by half: confirmed and excused where the store is sound, and nothing else is."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

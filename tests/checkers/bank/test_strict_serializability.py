@@ -1,7 +1,5 @@
 """Each anomaly planted, at the first version and in mid-chain; and what must not be called one."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.evidence import SHOWN_OF_EACH

@@ -1,7 +1,5 @@
 """Many sets, counters or queues in one history, against a check of each by itself."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Locks, against a search through all orders."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

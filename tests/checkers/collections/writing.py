@@ -1,7 +1,5 @@
 """Histories of collections, written by hand or drawn."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from quorumquake.checkers.kinds import Kind

@@ -1,7 +1,5 @@
 """The reported cycles exist in the graph, and have the lowest possible level."""
 
-from __future__ import annotations
-
 import random
 from itertools import pairwise
 

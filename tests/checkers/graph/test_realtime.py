@@ -1,7 +1,5 @@
 """The chain of time nodes says what all pairs would say, with at most three edges a transaction."""
 
-from __future__ import annotations
-
 import networkx as nx
 import numpy as np
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Every argument is a proof, checked step by step; and where there is no order, there is an argument."""
 
-from __future__ import annotations
-
 from itertools import pairwise, product
 
 import networkx as nx

@@ -1,7 +1,5 @@
 """The search over either-or constraints, against trying all."""
 
-from __future__ import annotations
-
 import math
 from itertools import product
 

@@ -1,7 +1,5 @@
 """A reference for the checkers: decides the models of registers by trying all orders of a few operations."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import permutations
 from typing import NamedTuple

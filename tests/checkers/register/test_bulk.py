@@ -1,7 +1,5 @@
 """Many operations of registers at once become the same columns as one after the other."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Registers that do not begin with nil: the value is given, or follows from what was read."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Histories of registers: written by hand, and drawn."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from quorumquake.harness.core.op import Op

@@ -1,7 +1,5 @@
 """What the faults of disks mean for servers that end by themselves."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which panics a fault at failpoints excuses."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.run.server_exits import ServerExits

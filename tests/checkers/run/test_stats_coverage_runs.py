@@ -1,7 +1,5 @@
 """What the checkers say that do not judge the database: figures, whether enough was tried, and how all are run."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.evidence import merge, run_checks

@@ -1,7 +1,5 @@
 """The checks of a payment service, on histories of a small one that may misbehave."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The list of shipped findings, and the versions on which a match is new."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A program matches a shipped finding only by its cause. The records come from real builds of TiKV."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Verdicts on reads of old snapshots, by what the history says of the safe point."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.op import Op

@@ -1,7 +1,5 @@
 """The checker of timestamps: it accepts what a store with snapshots does, and finds each way to break it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -4,8 +4,6 @@ It tries all orders of the transactions, all snapshots, all version orders, and 
 that took effect. It shares no code or idea with the checkers.
 """
 
-from __future__ import annotations
-
 from copy import copy
 from itertools import combinations, pairwise, permutations, product
 from math import prod

@@ -1,7 +1,5 @@
 """Whatever stands in a history: a verdict, or one sentence."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Registers in transactions that do not begin with nil: the value is given, or follows from what was read."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Orders of versions that are known only on request: keys that are sequential, or linearizable."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Blind writes of many clients, and one transaction that read the future and so ties the whole history together."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """One anomaly of each kind, planted at the first and at a later version of its keys, is found, named and explained."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.checkers.anomalies import rules_out

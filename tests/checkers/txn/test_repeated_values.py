@@ -1,7 +1,5 @@
 """Values that were written to a key more than once, so that a read does not identify its writer."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The corpus's small histories with verdicts by Elle and by exact search (tests/corpus/elle-verdicts/README.md)."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The checkers against judges that try all orders, snapshots and version orders, on random small histories."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Small histories of a store that may misbehave in many ways."""
 
-from __future__ import annotations
-
 from quorumquake.harness.core.op import Op
 
 PLAN = {  # how a transaction behaves: weights of a store that is sound, and of worse ones

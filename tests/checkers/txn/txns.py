@@ -1,7 +1,5 @@
 """Histories of transactions in short form, and their verdicts."""
 
-from __future__ import annotations
-
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op

@@ -1,7 +1,5 @@
 """Reads of old snapshots beside another program that collects garbage, and how PD is asked for the safe point."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

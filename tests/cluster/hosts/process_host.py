@@ -1,7 +1,5 @@
 """A way to reach nodes, as in tests/recipes/cluster.md: each server is a child process in a network namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """File systems on loop devices. The guard is tried only on a second image of the test, never on the machine's."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

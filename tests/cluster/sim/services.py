@@ -1,7 +1,5 @@
 """Small applications for ``test_service``. Each shows in its answers what it has seen of the machine."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import os

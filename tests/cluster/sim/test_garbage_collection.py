@@ -1,7 +1,5 @@
 """Garbage collection: no snapshot at or after the safe point changes, and older versions are gone."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

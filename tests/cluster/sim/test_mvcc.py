@@ -1,7 +1,5 @@
 """Multi-version data, compared with a list of records, and with its own state at the last flush."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """PD members: leadership, unique ids, and regions learnt from heartbeats."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorumquake.cluster.sim import wire

@@ -1,7 +1,5 @@
 """PD's region table keeps the newest information, in whatever order heartbeats arrive."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

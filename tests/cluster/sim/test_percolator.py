@@ -3,8 +3,6 @@
 The model has no column families and no batches: only a set of rollbacks, a dictionary of commits and one of locks.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -4,8 +4,6 @@ The invariants do not mention how data is stored: snapshots never change, transa
 lost. Each planted bug breaks one of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pruning frees old versions and closed clients. No read gets another answer for it."""
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import weakref

@@ -1,7 +1,5 @@
 """A service in the simulation: what it sees of the machine, how requests end, and what a crash takes away."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

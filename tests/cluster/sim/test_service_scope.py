@@ -1,7 +1,5 @@
 """The simulation describes a request to the application as uvicorn does."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

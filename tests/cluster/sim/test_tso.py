@@ -1,7 +1,5 @@
 """Timestamps increase in real time, whatever fails. With the planted bug ``tso-fallback`` they do not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Certificates and keyspaces: what is refused before a run, without a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

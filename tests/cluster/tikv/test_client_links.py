@@ -1,7 +1,5 @@
 """Clients lose nodes in the proxy, while others still reach them. The nodes here echo what they get."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from types import SimpleNamespace

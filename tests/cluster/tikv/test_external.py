@@ -1,7 +1,5 @@
 """External clusters: no cluster at the address, a missing client library, and refused faults."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import socket

@@ -1,7 +1,5 @@
 """The upgrade of one node, on a cluster that is faked: its parts in order, and what an interruption leaves behind."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from types import SimpleNamespace

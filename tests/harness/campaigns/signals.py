@@ -1,7 +1,5 @@
 """Commands that carry out many runs, under signals at random moments."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

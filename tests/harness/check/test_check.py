@@ -1,7 +1,5 @@
 """``quorumquake check``: the corpus, several files in one call, models, kinds and sources."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

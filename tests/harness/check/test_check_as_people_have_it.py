@@ -1,7 +1,5 @@
 """Histories that are fine for a person: `check` reads them, and says how."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

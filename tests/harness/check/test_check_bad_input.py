@@ -1,7 +1,5 @@
 """Files that are not histories: `check` names the line in one sentence and ends with code 2, without delay."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

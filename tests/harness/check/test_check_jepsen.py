@@ -1,7 +1,5 @@
 """Histories as Jepsen leaves them, of every kind, through ``check``: what is said names the indices of the file."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Small histories of other tools, through ``check``: what was read, what it means, and which faults were in force."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run folders that someone else made, damaged, or filled with traps."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

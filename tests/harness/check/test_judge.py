@@ -1,7 +1,5 @@
 """What the harness concludes from the verdicts of checkers."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.op import INVOKE, OK, Op

@@ -3,8 +3,6 @@
 The files are not in this repository: see tests/corpus/README.md. The tests only read their folder.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

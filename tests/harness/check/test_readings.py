@@ -1,7 +1,5 @@
 """Files that can be read in several ways: times against lines, other fields, and clients with names."""
 
-from __future__ import annotations
-
 import json
 import random
 

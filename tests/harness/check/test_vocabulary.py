@@ -1,7 +1,5 @@
 """One history has one verdict, in whatever format and words it is written."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

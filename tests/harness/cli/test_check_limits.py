@@ -1,7 +1,5 @@
 """``check`` under limits: of time and of memory, interrupted, killed. What was established until then is not lost."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """``doctor`` says which images an engine lacks, and never waits for a registry."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import re

@@ -1,7 +1,5 @@
 """Exit code 1 means that the tested system broke a promise. Nothing else ends with 1, and nothing hides it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

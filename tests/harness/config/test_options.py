@@ -1,7 +1,5 @@
 """The table of options: what the command line, a TOML file and Python make of it is the same."""
 
-from __future__ import annotations
-
 import shlex
 
 import msgspec

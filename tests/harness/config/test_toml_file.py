@@ -1,7 +1,5 @@
 """Every TOML file of a user is read in the same way, and a file in another encoding is refused."""
 
-from __future__ import annotations
-
 import codecs
 
 import pytest

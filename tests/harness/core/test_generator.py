@@ -1,7 +1,5 @@
 """Tests of generators, simulated without a cluster."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The interpreter in virtual and real time, with badly behaved clients."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import tracemalloc

@@ -1,7 +1,5 @@
 """Random streams are reproducible, independent and uniform."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections import Counter

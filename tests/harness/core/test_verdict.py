@@ -1,7 +1,5 @@
 """Merged verdicts: False before unknown before True."""
 
-from __future__ import annotations
-
 from itertools import permutations, product
 
 import pytest

@@ -1,7 +1,5 @@
 """The virtual event loop behaves like asyncio, is exact, and is deterministic."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

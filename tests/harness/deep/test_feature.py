@@ -1,7 +1,5 @@
 """What --deep and --value-size change in a run, and where they are refused."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

@@ -1,9 +1,8 @@
 """Padded values: their sizes, and that every read checks them."""
 
-from __future__ import annotations
-
 import inspect
 import zlib
+from annotationlib import Format, get_annotations
 from collections import Counter
 
 import pytest
@@ -86,7 +85,7 @@ def test_no_method_with_values_bypasses_the_padding(layer, kinds):
         inner = object.__new__(kind)
         outer = layer(inner, Padding("mixed"))
         for name, method in inspect.getmembers(kind, inspect.iscoroutinefunction):
-            types = method.__annotations__
+            types = get_annotations(method, format=Format.STRING)
             has_values = "value" in types or any(word in types["return"] for word in ("bytes", "ReplicaRead"))
             if has_values and not name.startswith("_"):
                 assert getattr(outer, name).__self__ is outer, (kind, name)

@@ -1,7 +1,5 @@
 """The safe point of a deep run stays below every timestamp that is in use."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The command ``explore``, with its processes and with a dask cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """``explore --cluster docker`` without servers: what it draws, how it groups findings, and when it ends."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 from collections import Counter

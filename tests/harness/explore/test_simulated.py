@@ -1,7 +1,5 @@
 """The search for runs that break a promise: what it draws, and that its result depends on the seed alone."""
 
-from __future__ import annotations
-
 import json
 import xml.etree.ElementTree as ET
 from concurrent.futures import ThreadPoolExecutor

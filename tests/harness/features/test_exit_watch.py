@@ -1,7 +1,5 @@
 """The watch over the servers of a run: whatever goes wrong in it shows in the list of exits."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

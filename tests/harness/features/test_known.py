@@ -1,7 +1,5 @@
 """Accepted anomalies: only what an entry describes is taken out of a verdict, and everything else still counts."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 from collections import Counter

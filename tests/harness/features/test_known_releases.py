@@ -1,7 +1,5 @@
 """The known bugs of TiKV's releases in stored runs: which ones a record proves, and which only look alike."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

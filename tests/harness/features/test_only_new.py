@@ -1,7 +1,5 @@
 """Runs label the shipped findings, and ``--only-new`` accepts those whose cause the record proves."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

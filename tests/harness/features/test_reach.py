@@ -1,7 +1,5 @@
 """What a run reached: in its folder, on the terminal and in the report, and as the requirement of a gate."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """A server that ends by itself decides the verdict of a run, also when its folder is checked again later."""
 
-from __future__ import annotations
-
 import json
 import re
 

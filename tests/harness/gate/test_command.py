@@ -1,7 +1,5 @@
 """Gates for releases: one test with many seeds, and the pytest plugin."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import subprocess

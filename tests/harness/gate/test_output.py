@@ -1,7 +1,5 @@
 """What a gate shows besides its verdict, and the files that it writes."""
 
-from __future__ import annotations
-
 import threading
 import xml.etree.ElementTree as ET
 from concurrent.futures import ThreadPoolExecutor

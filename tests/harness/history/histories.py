@@ -1,7 +1,5 @@
 """Random histories of a small workload, and the properties of every valid history."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from pathlib import Path

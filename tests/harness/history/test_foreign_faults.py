@@ -1,7 +1,5 @@
 """Which operations of a foreign nemesis begin a fault, and which end it."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.op import INFO, NEMESIS, Op

@@ -1,7 +1,5 @@
 """A gzip file may expand only so much, and what ``convert`` writes always opens."""
 
-from __future__ import annotations
-
 import gzip
 import random
 import subprocess

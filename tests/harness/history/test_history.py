@@ -1,7 +1,5 @@
 """Reading histories: valid and incomplete ones load, all others give one sentence."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import gzip

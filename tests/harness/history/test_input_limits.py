@@ -1,7 +1,5 @@
 """Input at a limit of docs/reference/limits.md opens, and input beyond it is refused with the cause."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

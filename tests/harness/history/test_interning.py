@@ -1,7 +1,5 @@
 """Each key and value of a foreign history gets an integer of its own."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

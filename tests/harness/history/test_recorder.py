@@ -1,7 +1,5 @@
 """The files that the recorder leaves after a normal end, a kill and a full disk."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

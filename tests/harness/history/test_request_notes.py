@@ -1,7 +1,5 @@
 """A proof says what the faults of single requests did to its operations."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The run's folder and the faults journal."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

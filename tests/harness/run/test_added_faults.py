@@ -1,7 +1,5 @@
 """A deep run in Docker has more faults than ``all``, unless its options name faults."""
 
-from __future__ import annotations
-
 import dataclasses
 import shlex
 

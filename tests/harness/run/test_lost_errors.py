@@ -1,7 +1,5 @@
 """An error in a background task must not vanish behind a valid run."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 

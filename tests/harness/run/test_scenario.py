@@ -1,7 +1,5 @@
 """Scenarios: every run can be written to a file, edited and run again."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import msgspec

@@ -1,7 +1,5 @@
 """A run in memory has the same history and the same verdict as a run with a folder."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

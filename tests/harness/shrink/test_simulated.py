@@ -1,7 +1,5 @@
 """What is left of a finding after shrinking: only what the anomaly needs."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

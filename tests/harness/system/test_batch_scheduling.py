@@ -1,7 +1,5 @@
 """A run lets the servers on its machine go first, and its client processes do too; afterwards all is as before."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

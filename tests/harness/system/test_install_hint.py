@@ -135,10 +135,13 @@ def test_a_page_that_sends_the_user_to_an_index_is_detected():
     assert list(from_an_index(page)) == ["quorumquake", "quorumquake"]
 
 
+OF_EXAMPLE_DRIVER = {"msgspec", "tikv-client"}
+
+
 def test_pages_install_from_an_index_only_what_an_extra_lists():
     known = {re.split(r"[^\w.-]", each)[0] for listed in PROJECT["optional-dependencies"].values() for each in listed}
     for page in (*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")):
-        assert set(from_an_index(page.read_text())) <= known - {"quorumquake"}, page.name
+        assert set(from_an_index(page.read_text())) <= (known | OF_EXAMPLE_DRIVER) - {"quorumquake"}, page.name
 
 
 @pytest.mark.long

@@ -1,7 +1,5 @@
 """The memory that a process can get, the estimate of a check, and what commands do if it is short."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The verdict about a rolling upgrade."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.interfaces import CheckContext

@@ -1,7 +1,5 @@
 """A rolling upgrade: the order of the nodes, and the steps between the faults."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Who led when: what is written beside the history agrees with it, and changes nothing of it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -1,7 +1,5 @@
 """A workload without a store, whose clients hang, crash or fail as the operation requests."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

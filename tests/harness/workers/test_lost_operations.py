@@ -1,7 +1,5 @@
 """However the operations of client processes end, the history has each one that started, exactly once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The history of client processes is in the order of time, however late their reports are."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

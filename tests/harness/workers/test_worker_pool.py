@@ -1,7 +1,5 @@
 """Client processes that exit, hang, freeze or are killed: the run continues, and no process is left behind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Made-up drills. ``every_state`` has each state that a row or a figure can have."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

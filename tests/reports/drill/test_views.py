@@ -1,7 +1,5 @@
 """What people see of a drill: no figure says more than the record, and an unknown one never looks like zero."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -1,7 +1,5 @@
 """``quorumquake report FOLDER``: the index of many runs."""
 
-from __future__ import annotations
-
 import html
 import re
 from pathlib import Path

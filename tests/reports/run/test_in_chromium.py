@@ -1,7 +1,5 @@
 """The page in a real browser: whatever an operation carries, nothing of it runs, and nothing is fetched."""
 
-from __future__ import annotations
-
 import html
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Lines around a moment, against going through the file line by line."""
 
-from __future__ import annotations
-
 import datetime as dt
 import os
 import re

@@ -1,7 +1,5 @@
 """Gaps and recovery, against going through the operations one by one."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """The live line where people see it: in a pseudo-terminal, and in a pipe."""
 
-from __future__ import annotations
-
 import fcntl
 import io
 import os

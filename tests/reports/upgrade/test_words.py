@@ -1,7 +1,5 @@
 """A rolling upgrade in the report: what each step cost, and between which steps an anomaly appeared."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """A report shows the settings that applied, and no others."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import shlex

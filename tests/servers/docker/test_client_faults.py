@@ -1,7 +1,5 @@
 """The faults of the clients on a cluster in Docker."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode

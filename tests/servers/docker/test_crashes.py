@@ -1,7 +1,5 @@
 """Servers that end by themselves in Docker, on the stand-in (tests/support/standin/README.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

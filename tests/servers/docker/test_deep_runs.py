@@ -1,7 +1,5 @@
 """A deep run on the stand-in: the real client-go writes long values, and the real PD takes the safe point."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults of disks in Docker, with a real PD and the stand-in's store (tests/support/standin/README.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

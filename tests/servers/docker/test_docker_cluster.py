@@ -1,7 +1,5 @@
 """Whole runs on a cluster in Docker, with the images of the stand-in, not with TiKV."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """``explore --cluster docker`` on the stand-in. tests/harness/explore/test_rounds.py has the other cases."""
 
-from __future__ import annotations
-
 import json
 import signal
 import tempfile

@@ -1,7 +1,5 @@
 """Failpoints and varied settings in Docker. The stand-in has no failpoints, and ignores these settings."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode

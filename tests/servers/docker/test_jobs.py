@@ -1,7 +1,5 @@
 """Two clusters of the stand-in side by side. Each run lasts until the test ends it, so speed does not matter."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

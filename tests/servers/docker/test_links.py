@@ -1,7 +1,5 @@
 """Faults on single links of a cluster in Docker, and what remains of them after the harness was killed."""
 
-from __future__ import annotations
-
 import json
 import signal
 

@@ -1,7 +1,5 @@
 """A mistake that shows only while two versions run is found during a rolling upgrade."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ The library of the stand-in measures leases with the wall clock, which the stand
 correction, a leader that is cut off and whose clock goes back still serves reads after the election of another one.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.time import SECOND

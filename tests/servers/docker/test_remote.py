@@ -1,7 +1,5 @@
 """Clusters on an engine that shares neither network nor processes nor files with the harness."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A signal at any stage of a run in Docker leaves no server and no fault behind."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """A cluster starts on the machines of users: behind a proxy, with rootless Docker, and on a nearly full disk."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.server

@@ -1,7 +1,5 @@
 """Rolling upgrades of whole clusters in Docker, with two versions of the stand-in (tests/support/standin/README.md)."""
 
-from __future__ import annotations
-
 import signal
 import time
 

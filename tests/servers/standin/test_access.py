@@ -1,7 +1,5 @@
 """TLS and keyspaces with the real PD and the stand-in's store."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -3,8 +3,6 @@
 ``tests/contract`` tests it without faults.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

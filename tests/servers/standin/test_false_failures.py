@@ -1,7 +1,5 @@
 """The real client-go, and a stand-in that applies each commit and spoils its answers."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

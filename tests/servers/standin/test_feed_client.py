@@ -1,7 +1,5 @@
 """client-go's side of the change feed, with the real PD. The stand-in has no feed; Go's ``tikvtest`` fakes one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 The fake store is correct, unless an option makes it miss write conflicts. These tests say nothing about TiKV itself.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

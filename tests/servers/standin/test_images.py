@@ -1,7 +1,5 @@
 """The stand-in's images: one static binary each, which is reused if it exists."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """``--nemesis requests`` and the trace of requests, on the stand-in. No test asks for a verdict: it is not TiKV."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """What the stand-in's store has to do as TiKV does, for the tests that kill stores."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

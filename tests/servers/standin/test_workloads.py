@@ -1,7 +1,5 @@
 """``quorumquake run`` on a cluster that is already running: the stand-in, which says nothing about TiKV itself."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An image like that of helper.Dockerfile, made of the programs of this machine, so that tests need no registry."""
 
-from __future__ import annotations
-
 import io
 import re
 import subprocess

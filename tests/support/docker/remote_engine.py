@@ -3,8 +3,6 @@
 It has its own network without any route, its own processes, mounts and data. Usage: with remote_engine(...) as host.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """The command line with the stand-in's images. Each process of pytest is a lane with subnets of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A CA for tests, and the certificates that it signs."""
 
-from __future__ import annotations
-
 import ipaddress
 import subprocess
 from pathlib import Path

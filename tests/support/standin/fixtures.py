@@ -1,7 +1,5 @@
 """What a test asks for to get a cluster: the stand-in in processes, or a Docker engine and images for it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

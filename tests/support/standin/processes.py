@@ -3,8 +3,6 @@
 It exercises the harness and says nothing about TiKV; see README.md.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import pickle
@@ -119,7 +117,7 @@ class StandIn:
         try:
             stores = self._ask("stores")["stores"]
             regions = self._ask("regions")["regions"]
-        except (httpx.HTTPError, OSError, KeyError, ValueError):
+        except httpx.HTTPError, OSError, KeyError, ValueError:
             return False
         bounds = {region["start_key"] for region in regions or ()}
         split = all(any(bound.startswith(start) for bound in bounds) for start in ("720000", "780000"))

@@ -1,7 +1,5 @@
 """The Go process that coordinates backups, and its replies: see ``cluster/go/backups``. Stores appear by address."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

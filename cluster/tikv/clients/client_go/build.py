@@ -4,8 +4,6 @@
 do the same.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """``Subscription`` of ``cluster.api.feed`` by client-go. ``cluster/go/feed`` is the other side."""
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 import msgspec

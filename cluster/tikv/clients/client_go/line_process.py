@@ -1,21 +1,17 @@
 """A Go process that takes one request in JSON on each line, and replies likewise."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import signal
 from asyncio.subprocess import PIPE, Process
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import IO, Final, Generic, TypeVar
+from typing import IO, Final
 
 import msgspec
 
 _LINE_BYTES: Final = 2**30  # the records of a replica are one line
 _encode: Final = msgspec.json.Encoder().encode
-
-R = TypeVar("R")
 
 
 class NoReply(Exception):
@@ -30,7 +26,7 @@ class Exited(NoReply):
         self.code = code
 
 
-class LineProcess(Generic[R]):
+class LineProcess[R]:
     """Matches replies to requests by a key, and discards a reply that no request awaits. Always call ``close``."""
 
     def __init__(self, child: Process, decode: Callable[[bytes], R], key_of: Callable[[R], Hashable]) -> None:
@@ -111,7 +107,7 @@ class LineProcess(Generic[R]):
             waiter.set_result(reply)
 
 
-async def start_process(
+async def start_process[R](
     command: Sequence[str],
     environment: Mapping[str, str] | None,
     log: IO[bytes] | None,

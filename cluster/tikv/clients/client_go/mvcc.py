@@ -1,7 +1,5 @@
 """Reads the MVCC records of keys from each replica, by a Go process of its own: see ``cluster/go/records``."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Sequence
 from typing import Final

@@ -1,12 +1,10 @@
 """The requests of probes and backups: each has a number and a limit, and the program carries out many at once."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import AsyncIterator, Mapping, Sequence
 from operator import attrgetter
-from typing import Any, BinaryIO, Final, Generic, TypeVar
+from typing import Any, BinaryIO, Final
 
 import msgspec
 
@@ -15,10 +13,8 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 _GRACE_S: Final = 60.0  # the program keeps each limit itself, unless it gets no processor
 
-R = TypeVar("R")
 
-
-class NumberedCalls(Generic[R]):
+class NumberedCalls[R]:
     """The calls of one process. A request that is cancelled still runs to its end, so it releases its lock."""
 
     def __init__(self, name: str, process: LineProcess[R]) -> None:
@@ -45,7 +41,7 @@ class NumberedCalls(Generic[R]):
 
 
 @contextlib.asynccontextmanager
-async def numbered_calls(
+async def numbered_calls[R](
     name: str, reply_type: type[R], command: Sequence[str], environment: Mapping[str, str] | None, log: BinaryIO | None
 ) -> AsyncIterator[NumberedCalls[R]]:
     """Run a program until the block ends. The field ``id`` of a reply is the number of its request."""

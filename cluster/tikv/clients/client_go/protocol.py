@@ -1,7 +1,5 @@
 """What our Go program adds to the driver protocol for the harness's own work. ``cluster/go/protocol`` lists it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorumquake.cluster.tikv.clients.driver.protocol import Reply, Request

@@ -3,8 +3,6 @@
 ``cluster/go/table`` and ``cluster/go/reads/safe_ts.go`` are the other side.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, cast
 

@@ -1,7 +1,5 @@
 """The Go process that sends the requests of probes, and its messages: see ``cluster/go/stalls``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import BinaryIO

@@ -1,7 +1,5 @@
 """``Store`` of ``cluster.api`` by client-go: a driver that can also do the harness's own work."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, cast
 

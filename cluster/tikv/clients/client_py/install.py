@@ -71,13 +71,13 @@ def install_library(say: Say = lambda _: None) -> Path:
 
 
 def install_packages(folder: Path, *requirements: str) -> None:
-    """Let our own pip install wheels for CPython 3.11 into a folder, because that Python may have no pip."""
+    """Install wheels for CPython 3.11 into a folder with our own pip, because that Python may have no pip."""
     options = ["--quiet", "--disable-pip-version-check", "--python-version=3.11", "--only-binary=:all:"]
     done = _run(sys.executable, "-m", "pip", "install", *options, f"--target={folder}", *requirements)
     if done.returncode:
         reason = done.stderr.strip().rpartition("\n")[2]
         raise EnvironmentFailure(
-            f"pip cannot install {requirements[0]} ({reason}): unpack its wheel for CPython 3.11 into {library_folder()}"
+            f"pip cannot install {requirements[0]} ({reason}): unpack its cp311 wheel into {library_folder()}"
         )
 
 

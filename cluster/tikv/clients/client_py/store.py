@@ -15,11 +15,9 @@ One defect remains: the client can report a commit although it has dropped a par
 reading committed transactions back at their commit_ts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource
 from quorumquake.cluster.api.errors import (
@@ -32,8 +30,6 @@ from quorumquake.cluster.tikv.clients.client_py.errors import connection_is_lost
 from quorumquake.cluster.tikv.clients.client_py.remote import transaction_client
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.system.aio import shield
-
-T = TypeVar("T")
 
 RPC_TIMEOUT_S: Final = 2.0  # for each request inside the client, which retries
 CONNECT_TIMEOUT_S: Final = 8.0
@@ -116,7 +112,7 @@ class TikvStore:
 
     # For transactions and snapshots.
 
-    async def call(self, calling: Awaitable[T], timeout_s: float = CALL_TIMEOUT_S) -> T:
+    async def call[T](self, calling: Awaitable[T], timeout_s: float = CALL_TIMEOUT_S) -> T:
         """Await a call of the client that commits nothing.
 
         Raises:
@@ -200,7 +196,7 @@ class _TikvReads:
         """Read at most ``limit`` keys (and 4 MiB for each region) of ``start <= key < end``, in order."""
         return list(await self._call(self._active().scan(start, end, limit, True, False)))
 
-    def _call(self, calling: Awaitable[T]) -> Awaitable[T]:
+    def _call[T](self, calling: Awaitable[T]) -> Awaitable[T]:
         return self._store.call(calling)
 
     def _active(self) -> Any:
@@ -280,11 +276,11 @@ class TikvTxn(_TikvReads):
         if self._inner is not None:
             self._rolling_back = self._store.roll_back(self._take_inner())
 
-    async def _call_locking(self, calling: Awaitable[T]) -> T:
+    async def _call_locking[T](self, calling: Awaitable[T]) -> T:
         """Await a call that may wait for another transaction's lock."""
         return await self._call(calling, LOCK_TIMEOUT_S)
 
-    async def _call(self, calling: Awaitable[T], timeout_s: float = CALL_TIMEOUT_S) -> T:
+    async def _call[T](self, calling: Awaitable[T], timeout_s: float = CALL_TIMEOUT_S) -> T:
         try:
             return await self._store.call(calling, timeout_s)
         except BaseException:  # including a cancellation

@@ -4,8 +4,6 @@ Cargo works on a copy of the driver's source in the cache. All builds share one 
 is compiled only once.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A command in a process group of its own, with pipes that never block the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """One process of a driver under supervision: its requests, their replies, and how it fails."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The messages between the harness and a driver. docs/reference/driver-protocol.md defines their fields."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from typing import Annotated, Final, Literal, NamedTuple
 

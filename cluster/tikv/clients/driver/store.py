@@ -4,8 +4,6 @@ Requests that need no reply are sent together with the next request: the start o
 optimistic one. So a transaction wakes up the two processes once for each read and once for its commit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

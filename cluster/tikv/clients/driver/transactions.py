@@ -1,7 +1,5 @@
 """``Txn`` and ``Snapshot`` of ``cluster.api`` by a driver. Both are made by a ``DriverStore``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -4,8 +4,6 @@ A store may give different answers to a repeated read. Each of them justifies th
 A change of a rule belongs in ``checkers.library.call_rules`` too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final

@@ -1,7 +1,5 @@
 """Puts keys and values into the facts of an accusation, in the form that ``checkers.library.facts`` describes."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple

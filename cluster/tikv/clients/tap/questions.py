@@ -1,7 +1,5 @@
 """Questions to the tap between a driver and the cluster. ``cluster/go/tap`` answers them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """``Store`` of ``cluster.api`` by a driver whose word is no proof, with or without a tap that watches it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import zip_longest

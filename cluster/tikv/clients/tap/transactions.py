@@ -1,11 +1,9 @@
 """A driver's transactions and snapshots, with each result and outcome confirmed by the tap."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
 from quorumquake.cluster.api.layer import Layer
@@ -17,8 +15,6 @@ from quorumquake.cluster.tikv.clients.tap.facts import MOST_OF_KIND, Accusation
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, note_mistake, reject_result
 from quorumquake.harness.core.op import CLIENT_SAID
 from quorumquake.harness.records.library import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_WRITE, Mistake, harm_of
-
-T = TypeVar("T")
 
 # A call with one of these errors has failed for another reason than a lock.
 _NOT_BY_LOCK: Final = (errors.WriteConflict, errors.KeyExists, errors.RolledBack, errors.LostValue, DriverFailed)
@@ -93,7 +89,7 @@ class WatchedReads(Layer):
             raise reject_result("scan-reverse" if reverse else "scan", wrong)
         return pairs
 
-    async def _watch(self, call: Awaitable[T]) -> T:
+    async def _watch[T](self, call: Awaitable[T]) -> T:
         """Return the result of a call of the driver, and collect what the stores have answered meanwhile."""
         try:
             result = await call

@@ -1,7 +1,5 @@
 """Rounds of the bank, which a search adds when the bank would fall below its share of the time."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.explore.rounds.choices import BANK, beyond_driver

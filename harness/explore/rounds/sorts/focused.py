@@ -4,8 +4,6 @@ Such a fault is a sequence of several steps. In a round with many kinds, the oth
 sequence, and all clients wait for some blocked region at the moment that matters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Follow-ups: variants of a round that broke a rule, in which a client is more likely to see the harm."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ A round has few faults, and mostly one mode each to lock, to commit and to read,
 repair what another broke ("swarm testing").
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

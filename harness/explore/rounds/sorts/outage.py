@@ -1,7 +1,5 @@
 """Rounds with one outage. The outages come one after another, because a search has time for only a few of them."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, cast

@@ -1,7 +1,5 @@
 """Rounds of ``quorumquake fuzz``, which runs short programs of transactions in place of a workload."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Rounds of ``quorumquake fuzz --requests``, whose programs send single requests with chosen timestamps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

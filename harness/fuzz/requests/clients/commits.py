@@ -1,7 +1,5 @@
 """Writes, and the ways to commit them (``transaction/2pc.go``, ``prewrite.go``, ``commit.go``, ``cleanup.go``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.locks import FAIR, SHARED, release

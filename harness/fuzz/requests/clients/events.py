@@ -1,7 +1,5 @@
 """Subscriptions of the change feed, and the events of the store between two stretches of a program."""
 
-from __future__ import annotations
-
 from quorumquake.harness.fuzz.requests.clients.locks import await_locks, wake_all
 from quorumquake.harness.fuzz.requests.clients.reads import NO_LIMIT
 from quorumquake.harness.fuzz.requests.clients.upkeep import has_shared_locks, read_records, resolve_up_to

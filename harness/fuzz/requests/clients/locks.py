@@ -1,7 +1,5 @@
 """Pessimistic locks (``KVTxn.LockKeys`` in ``transaction/txn.go``, and ``transaction/pessimistic.go``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.world import Client, Play, World, locks_in, require

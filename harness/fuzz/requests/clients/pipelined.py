@@ -1,7 +1,5 @@
 """Pipelined transactions and heartbeats (``transaction/pipelined_flush.go``; ``keepAlive`` in ``2pc.go``)."""
 
-from __future__ import annotations
-
 from quorumquake.harness.fuzz.requests.clients.commits import is_accepted, retry_context
 from quorumquake.harness.fuzz.requests.clients.world import Client, Commit, Play, World, require
 from quorumquake.harness.records.fuzz.request_steps import flags_of

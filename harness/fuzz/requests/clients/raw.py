@@ -1,7 +1,5 @@
 """The calls of RawKV (client-go's ``rawkv/rawkv.go``). Raw keys lie apart from those of transactions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.events import pause, resume

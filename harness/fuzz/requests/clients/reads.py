@@ -1,7 +1,5 @@
 """The beginning of a client, and its reads (``txnsnapshot/snapshot.go`` and ``scan.go``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.world import Client, Play, World, locks_in, require

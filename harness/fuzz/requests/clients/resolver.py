@@ -1,7 +1,5 @@
 """What a client does about the lock of another transaction (``txnlock/lock_resolver.go``), and late requests."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.locks import await_locks

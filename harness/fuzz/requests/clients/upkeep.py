@@ -1,7 +1,5 @@
 """The work on a whole range: garbage collection, flashback, old versions, and reads of the MVCC records."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

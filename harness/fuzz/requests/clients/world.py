@@ -1,10 +1,8 @@
 """What the clients of one program share, and what each of them remembers."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass, field
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -12,8 +10,7 @@ from quorumquake.harness.records.fuzz.request_steps import INDEX, flags_of, key_
 from quorumquake.harness.records.fuzz.requests import END, FIRST, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message, Sent
 from quorumquake.harness.records.fuzz.steps import Step
 
-T = TypeVar("T")
-Play = Generator[Ask, Message, T]
+type Play[T] = Generator[Ask, Message, T]
 
 # The store computes timestamps slightly above ours, and these must not reach the next millisecond.
 _LAST_LOGICAL: Final = MILLISECOND_TS - 10

@@ -1,10 +1,8 @@
 """Finds the rows that are alike, so that the reader decides once for all of them."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Hashable, Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,7 +14,6 @@ _ONES: Final = str.maketrans("0123456789", "1" * 10)
 _ZERO_FIRST: Final = ("0", "+0", "-0")
 
 Objects = NDArray[np.object_]
-_T = TypeVar("_T")
 
 
 def objects(values: Sequence[Any]) -> Objects:
@@ -24,12 +21,12 @@ def objects(values: Sequence[Any]) -> Objects:
     return np.fromiter(values, object, len(values))
 
 
-def pick(values: Sequence[_T], places: Iterable[int]) -> list[_T]:
+def pick[T](values: Sequence[T], places: Iterable[int]) -> list[T]:
     """Return the values at these positions."""
     return [values[at] for at in places]
 
 
-def part(values: Sequence[_T], places: Longs) -> Sequence[_T]:
+def part[T](values: Sequence[T], places: Longs) -> Sequence[T]:
     """Return the values at ``places``, which must increase; as a slice if they are consecutive."""
     first, last = int(places[0]), int(places[-1])
     return values[first : last + 1] if last - first + 1 == len(places) else pick(values, places.tolist())

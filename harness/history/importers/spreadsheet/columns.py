@@ -1,7 +1,5 @@
 """Finds out what each column of a table means, from its name or from ``--columns``, and what it may mean instead."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Mapping, Sequence

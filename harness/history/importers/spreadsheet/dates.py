@@ -3,8 +3,6 @@
 We do not use dateutil: it drops nanoseconds, reads ``UTC+01:00`` as -01:00, and refused 7 of our 18 forms in a trial.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import functools
 import re

@@ -1,7 +1,5 @@
 """Writes the operations of a spreadsheet as JSON lines."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from typing import Any, BinaryIO, Final, NamedTuple

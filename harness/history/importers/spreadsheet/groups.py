@@ -1,7 +1,5 @@
 """Looks at rows together: those of one transaction, and the increments of one counter."""
 
-from __future__ import annotations
-
 import functools
 import itertools
 from collections.abc import Iterator, Sequence
@@ -111,11 +109,11 @@ def _join_values(sheet: Sheet, entries: TableOps, rows: Longs, starts: Longs, fo
 
     ``rows`` has the positions in ``entries``, grouped by transaction; each group begins at one of ``starts``.
     """
-    borders = np.append(starts, len(rows))
+    borders = np.append(starts, [len(rows)])
     is_step = ~np.isin(entries.f[rows], list(BOUNDS))
     counts = is_step & (np.repeat(found.type != OK, np.diff(borders)) | (entries.type[rows] == OK))
     rows = rows[counts]
-    borders = np.append(0, np.cumsum(counts))[borders]
+    borders = np.append([0], np.cumsum(counts))[borders]
     if len(others := np.flatnonzero(~np.isin(entries.f[rows], ("txn", "read", "write")))):
         at = others[others >= borders[np.searchsorted(borders, others[-1], side="right") - 1]][0]  # in the last one
         reason = "a transaction can only read, write and append to lists; --columns transaction= judges each row alone"

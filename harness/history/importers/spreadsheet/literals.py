@@ -3,8 +3,6 @@
 It also finds the values that a table spells in several ways, such as 1.1 and 1.10.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import itertools

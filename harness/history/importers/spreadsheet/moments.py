@@ -1,7 +1,5 @@
 """The times in a column, as an array. Picoseconds since 1970 exceed 64 bits, so they count from an origin."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 

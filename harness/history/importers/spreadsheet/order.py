@@ -5,8 +5,6 @@ same second, or whatever the clock resolves, is concurrent. Operations of one pr
 order of all events can show this as well, or if they do overlap, the operations get processes of their own.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections.abc import MutableSequence

@@ -1,7 +1,5 @@
 """Reads the outcomes of operations: from their column, from the errors, and from what the operations returned."""
 
-from __future__ import annotations
-
 import functools
 import re
 from typing import Final

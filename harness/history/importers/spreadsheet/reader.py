@@ -1,7 +1,5 @@
 """Reads a table with a row for each operation, and turns it into JSON lines. Rows and columns may have any order."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from array import array

@@ -1,7 +1,5 @@
 """Finds the table in a text file and splits it into rows and cells, within the limits on input."""
 
-from __future__ import annotations
-
 import bisect
 import csv
 import io

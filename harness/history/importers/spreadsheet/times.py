@@ -1,7 +1,5 @@
 """Reads when the operations began and ended: from numbers, dates with times, times of day, and durations."""
 
-from __future__ import annotations
-
 import itertools
 import operator
 import re

@@ -1,7 +1,5 @@
 """Turns the cells of a row into an operation as checkers know it: its name, its arguments, its result, its outcome."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Container, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Answers of the Docker engine in the forms of old and new versions. For its events see ``test_exits.py``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

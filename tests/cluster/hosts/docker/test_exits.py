@@ -1,7 +1,5 @@
 """Why a server ended: panics as TiKV and PD log them, and exits that are no fault of theirs."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """The layout of a cluster, the pause program, and the error without an engine."""
 
-from __future__ import annotations
-
 import gc
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Cancelled calls of the Docker engine: the engine completes them, and later calls must wait for that."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """Servers that give up while they start: the harness starts them again, unless a fault holds them down."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

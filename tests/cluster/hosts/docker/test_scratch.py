@@ -1,7 +1,5 @@
 """The temporary folders of a killed harness are removed by `cluster clean`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A checkout of a client library is identified, with its commit, and left as it is."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -1,7 +1,5 @@
 """The Go program is built once and kept, and its absence is one clear sentence."""
 
-from __future__ import annotations
-
 import http.server
 import os
 import re

@@ -1,7 +1,5 @@
 """The driver of client-rust is built once, and both drivers follow the changes of a checkout."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tomllib

@@ -1,7 +1,5 @@
 """Classification of error messages. The texts come from tikv-client 0.0.4; test_tikv_standin causes them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Failpoints from the nemesis to the verdict, on a store that imitates TiKV's page /fail and the crate ``fail``."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

@@ -1,7 +1,5 @@
 """URLs of clusters: ``pd://HOST:PORT``."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The size of a node's disk follows from its configuration."""
 
-from __future__ import annotations
-
 import tomllib
 
 import pytest

@@ -1,7 +1,5 @@
 """Which runs may commit in the pipelined way. The Go program's own tests have the commits."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.harness.core.errors import UsageError

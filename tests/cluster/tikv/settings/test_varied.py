@@ -1,7 +1,5 @@
 """``--vary-settings``: what a seed draws, and how that reaches the stores."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import hashlib

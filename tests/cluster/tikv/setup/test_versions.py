@@ -1,7 +1,5 @@
 """Which of two images is the newer one, and that downgrades are refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout

@@ -1,7 +1,5 @@
 """The table of what a run reached, from pages of metrics. Those in metrics/ are excerpts of a TiKV of August 2026."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gzip

@@ -1,7 +1,5 @@
 """Random histories in Jepsen's EDN with many layouts."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op

@@ -1,7 +1,5 @@
 """Random histories as JSON lines, in the ways in which programs write them, and the same with one thing broken."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Iterator

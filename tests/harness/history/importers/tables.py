@@ -1,7 +1,5 @@
 """Draws spreadsheets of many forms, with some cells that are unusual or wrong."""
 
-from __future__ import annotations
-
 import csv
 import datetime as dt
 import io

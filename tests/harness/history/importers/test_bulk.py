@@ -1,7 +1,5 @@
 """Reading many operations at once gives the same result as reading them one by one."""
 
-from __future__ import annotations
-
 from array import array
 
 import msgspec

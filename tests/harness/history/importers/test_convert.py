@@ -1,7 +1,5 @@
 """Converting histories to other formats."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Reading and writing EDN."""
 
-from __future__ import annotations
-
 import math
 import random
 
@@ -155,7 +153,7 @@ def respelt_values(text: bytes):
     for start, end, json in zip([0, *ends], ends, pieces, strict=False):
         try:
             values.append(msgspec.json.decode(json))
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             continue
         assert repr((values[-1], end)) == repr(read_value(text, start))
     return values

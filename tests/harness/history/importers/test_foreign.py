@@ -1,7 +1,5 @@
 """Reading histories of other tools."""
 
-from __future__ import annotations
-
 import gzip
 from pathlib import Path
 

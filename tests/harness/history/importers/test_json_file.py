@@ -1,7 +1,5 @@
 """JSON of other tools and people: any layout, and keys that are missing."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """Generated histories give the same columns in every layout of JSON, whether read at once or object by object."""
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,7 +1,5 @@
 """Reading spreadsheets with a row for each operation."""
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import datetime as dt

@@ -1,7 +1,5 @@
 """The reader decides once for rows that are alike, with the same result as row by row."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

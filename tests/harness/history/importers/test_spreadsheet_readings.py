@@ -1,7 +1,5 @@
 """A guess about a spreadsheet never decides its verdict."""
 
-from __future__ import annotations
-
 import random
 import shlex
 

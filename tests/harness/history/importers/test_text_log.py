@@ -1,7 +1,5 @@
 """Jepsen's text is read many lines at once, with the same result as line by line."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs the programs of ``quorumquake fuzz`` in Go processes, and writes a finding as a standalone Go program."""
 
-from __future__ import annotations
-
 import json
 import textwrap
 from collections.abc import Sequence

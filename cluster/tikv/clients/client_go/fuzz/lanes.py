@@ -1,7 +1,5 @@
 """Runs the programs of ``quorumquake fuzz`` in lanes, and remembers which ones ran last."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """A Go package as one source, for the standalone programs of findings."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Sends programs of single requests through a Go process, and writes a finding as a standalone Go program."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import textwrap
