@@ -5,7 +5,7 @@ Servers are named as nodes. Each query takes a few seconds at most, and raises n
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Final, NamedTuple, Protocol
 
 from quorumquake.harness.records.drill.disaster_entries import State
@@ -124,7 +124,6 @@ class Watch(Protocol):
         evicted: the stores that PD has last listed as slow.
         sync_state: the last state of DR Auto-Sync that PD has reported; empty if that mode is off.
         restless_at: when a leader has last moved, or a store was last unable to take leaders.
-        on_change: a drill sets it, and gets the changes of regions, evictions and PD's leader, and the machine's load.
         on_sync: a disaster sets it, and gets each change of ``sync_state``.
     """
 
@@ -136,8 +135,15 @@ class Watch(Protocol):
     evicted: tuple[str, ...]
     sync_state: str
     restless_at: int
-    on_change: Callable[[Entry], None]
     on_sync: Callable[[State], None] | None
+
+    def listening(self, listener: Callable[[Entry], None]) -> AbstractContextManager[None]:
+        """Return a context in which ``listener`` gets each change. Uses may overlap.
+
+        These are the changes of regions, evictions and PD's leader, and the machine's load. Enter the context before
+        the first poll, as in ``during_run``, to get the first list of regions.
+        """
+        ...
 
     def closely(self) -> AbstractAsyncContextManager[None]:
         """Return a context that refreshes the attributes at once, and then several times a second. Uses may overlap."""

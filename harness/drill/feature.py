@@ -133,7 +133,6 @@ class Drill(RecordedCheck):
         run = self.run
         watch = run.watch
         assert watch is not None
-        watch.on_change = self._record
         rows = Rows(
             run,
             clock,
@@ -148,12 +147,11 @@ class Drill(RecordedCheck):
             self._disaster.follow(clock)
         deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
         try:
-            async with watch.closely(), asyncio.TaskGroup() as group:
-                self._rows = group.create_task(rows.carry_out(self._plan, self._workload.rate, deadline))
+            with watch.listening(self._record):
+                async with watch.closely(), asyncio.TaskGroup() as group:
+                    self._rows = group.create_task(rows.carry_out(self._plan, self._workload.rate, deadline))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        finally:
-            watch.on_change = lambda _: None
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "paced load":

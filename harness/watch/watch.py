@@ -1,10 +1,10 @@
-"""Polls PD for the state of the cluster, and reports each change to a drill."""
+"""Polls PD for the state of the cluster, and reports each change to its listeners."""
 
 import asyncio
 import contextlib
 import platform
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Final
 
 from quorumquake.cluster.api.drill import Lookout, SeenRegion, SeenStores
@@ -34,17 +34,31 @@ class ClusterWatch:
         self.stores: SeenStores | None = None
         self.evicted: tuple[str, ...] = ()
         self.restless_at = 0
-        self.on_change: Callable[[Entry], None] = lambda _: None
         self.on_sync: Callable[[State], None] | None = None
         self._keys = self._total = self._recorded_total = self._sync_number = self._mode_due = 0
         self._answered: Counter[str] = Counter()  # when the last successful poll of each kind began
         self._sync_lock = asyncio.Lock()
         self._users = 0  # of ``closely``
         self._loops: list[asyncio.Task[None]] = []
+        self._listeners: list[Callable[[Entry], None]] = []
 
     def open(self, lookout: Lookout, keys: int) -> None:
         """Use this lookout, and note how many keys it watches."""
         self.lookout, self._keys = lookout, keys
+
+    @contextlib.contextmanager
+    def listening(self, listener: Callable[[Entry], None]) -> Iterator[None]:
+        """Pass each change to ``listener``."""
+        self._listeners.append(listener)
+        try:
+            yield
+        finally:
+            self._listeners.remove(listener)
+
+    def on_change(self, change: Entry) -> None:
+        """Pass a change to all listeners."""
+        for listener in self._listeners:
+            listener(change)
 
     async def refresh(self) -> None:
         """Poll everything once, unless ``closely`` is polling already."""
