@@ -30,6 +30,7 @@ if TYPE_CHECKING:  # a client process needs none of these
     from quorumquake.harness.history.epoch_recorder import EpochRecorder
     from quorumquake.harness.history.history import History
     from quorumquake.harness.history.server_exits import ServerExit
+    from quorumquake.harness.records.live import Snapshot
     from quorumquake.nemesis.client import NemesisClient
     from quorumquake.nemesis.schedule import Schedule
     from quorumquake.nemesis.schedule_builder import ElectionTimes
@@ -64,6 +65,7 @@ class Settings:
     cold_keys: Mapping[int, bytes] = field(default_factory=dict)  # of a deep run, by number; set when it begins
     lone_key: bytes | None = None  # its region must get no other writes; set when the run begins
     is_timed: bool = False  # a drill times the payments: no feature may burden the servers, or plan a fault
+    live_parts: list[Callable[[Snapshot], Snapshot]] = field(default_factory=list)  # each amends the live snapshots
     watch: Watch | None = None  # see ``Run.watch``
     watched_keys: Sequence[bytes] = ()  # sorted; they replace the workload's keys for the watch. Set in ``join``
     next_upgrade_step: Callable[[int], Op] | None = None  # for a drill; it takes an id. Set when the run begins

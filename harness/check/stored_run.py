@@ -94,4 +94,5 @@ def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: s
         "workload_folder": source_folder(spec.workload),
         **({TRACE_SEED: trace_seed} if trace_seed else {}),
     }
+    del content["live"]  # a repeat is watched only on request
     folder.write_json(folder.spec, public_spec(content, harmless_options(spec.workload, spec.workload_options)))

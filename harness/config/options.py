@@ -76,6 +76,7 @@ class RunOptions:
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
         rows: the rows of a drill that come from the user's scenarios. ``drill`` has their names, too.
+        live: whether the run writes snapshots for the live page. It changes nothing else, and is not stored.
     """
 
     workload: str
@@ -363,6 +364,7 @@ class RunOptions:
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
     rows: tuple[WrittenRow, ...] = ()
+    live: bool = False
 
     @property
     def time_limit_ns(self) -> int:

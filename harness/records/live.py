@@ -127,6 +127,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         written_at: the wall clock, in seconds since 1970.
         title: the run's name, or its workload and cluster.
+        run: its folder and the one above it, such as ``payments/20270107T101500Z-seed7``.
         speed: the seconds of the history in one real second; None if the simulation runs as fast as it can.
         limit: when the run ends at the latest.
         pd: the addresses at which an application reaches PD; empty on the simulation.
@@ -139,6 +140,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     written_at: float
     title: str
     now: float
+    run: str = ""
     speed: float | None = 1.0
     limit: float | None = None
     rate: float | None = None
