@@ -24,7 +24,7 @@ from quorumquake.reports.timeline.payload import Extras, build_payload
 from quorumquake.reports.words.operations import NO_TRACES, Traces
 
 _FOLDER: Final = Path(__file__).parent
-_IMPORT: Final = re.compile(r'^import [^;]* from "\./(.*)";\n', re.MULTILINE)
+_IMPORT: Final = re.compile(r'^import [^;]* from "(\..*)";\n', re.MULTILINE)
 _EXPORT: Final = re.compile("^export ", re.MULTILINE)
 
 
@@ -69,7 +69,7 @@ def build_timeline(
     """
     extras = Extras(threads, leaders, logs, traces, names or {}, requests, story, series or Series(), folder)
     payload = build_payload(history, results, extras)
-    script, script_hash = inline_script(_join_modules())
+    script, script_hash = inline_script(join_modules(_FOLDER / "scripts" / "main.js"))
     return Timeline(
         markup=_read("timeline.html")
         + Markup('<script type="text/plain" id="timeline-data">{}</script>').format(payload),
@@ -86,11 +86,20 @@ def inline_script(source: str) -> tuple[Markup, str]:
 
 
 @functools.cache
-def _join_modules() -> str:
-    """Return all modules as one, because those inside a page cannot import each other. Their names must differ."""
-    sources = {path.name: path.read_text(encoding="utf-8") for path in sorted(_FOLDER.glob("scripts/*.js"))}
-    order = graphlib.TopologicalSorter({name: _IMPORT.findall(text) for name, text in sources.items()}).static_order()
-    joined = "\n".join(sources[name] for name in order)
+def join_modules(main: Path) -> str:
+    """Return a module and all that it imports as one, because those inside a page cannot import each other.
+
+    Their top-level names must differ.
+    """
+    sources: dict[Path, str] = {}
+    imports: dict[Path, list[Path]] = {}
+    paths = [main.resolve()]
+    while paths:
+        if (path := paths.pop()) not in sources:
+            sources[path] = path.read_text(encoding="utf-8")
+            imports[path] = [(path.parent / name).resolve() for name in _IMPORT.findall(sources[path])]
+            paths += imports[path]
+    joined = "\n".join(sources[path] for path in graphlib.TopologicalSorter(imports).static_order())
     return _EXPORT.sub("", _IMPORT.sub("", joined))
 
 

@@ -29,35 +29,43 @@ export function rangeOf(levels) {
 
 /**
  * Return the servers to draw: the chosen node, or else those whose values changed most.
- * @param {[string, Level[]][]} servers @param {View} view
+ * @param {[string, Level[]][]} servers @param {Pick<View, "node">} view
  */
-export function chooseServers(servers, view) {
+export function chooseServers(servers, view, most = MOST_STRIPS) {
   const ranked = servers
     .filter(([node]) => !view.node || node === view.node)
     .map((server) => ({ server, range: rangeOf(server[1]) }))
     .sort((a, b) => b.range[1] - b.range[0] - (a.range[1] - a.range[0]));
   return ranked
-    .slice(0, MOST_STRIPS)
+    .slice(0, most)
     .map(({ server }) => server)
     .sort(([a], [b]) => byName(a, b));
 }
 
-/** Draw each value as a column. Zero is a thin line. The faults of a strip's node shade it. @param {Painter} paint @param {Chart} chart */
+/** Draw all strips. The faults of a strip's node shade it. @param {Painter} paint @param {Chart} chart */
 export function drawStrips(paint, chart) {
-  const { from, to } = chart.view;
-  for (const { node, measure, top, levels, y, height } of chart.layout.strips) {
+  for (const strip of chart.layout.strips) {
     paint.use("fault", 0.2);
     for (const fault of chart.data.index.faults) {
-      if (fault.lasting && !fault.failed && fault.nodes.includes(node))
-        paint.fill(chart.x(fault.begin), y, chart.x(fault.end) - chart.x(fault.begin), height);
+      if (fault.lasting && !fault.failed && fault.nodes.includes(strip.node))
+        paint.fill(chart.x(fault.begin), strip.y, chart.x(fault.end) - chart.x(fault.begin), strip.height);
     }
-    for (const [begin, end, value] of levels) {
-      if (end < from || begin > to) continue;
-      const [left, right] = [begin, end].map((time) => Math.round(chart.x(time)));
-      const column = Math.max((value / top) * (height - 2), 1);
-      paint.use(value >= (measure.alarm ?? Number.POSITIVE_INFINITY) ? "bad" : "ok", 0.7);
-      paint.fill(left, y + height - column, Math.max(right - left, 1), column);
-    }
+    drawLevels(paint, strip, chart);
+  }
+}
+
+/**
+ * Draw each value as a column. Zero is a thin line.
+ * @param {Painter} paint @param {Strip} strip
+ * @param {{view: Pick<View, "from" | "to">, x(time: number): number}} chart
+ */
+export function drawLevels(paint, { measure, top, levels, y, height }, chart) {
+  for (const [begin, end, value] of levels) {
+    if (end < chart.view.from || begin > chart.view.to) continue;
+    const [left, right] = [begin, end].map((time) => Math.round(chart.x(time)));
+    const column = Math.max((value / top) * (height - 2), 1);
+    paint.use(value >= (measure.alarm ?? Number.POSITIVE_INFINITY) ? "bad" : "ok", 0.7);
+    paint.fill(left, y + height - column, Math.max(right - left, 1), column);
   }
 }
 

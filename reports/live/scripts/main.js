@@ -1,0 +1,1 @@
+// Polls the command, and shows each view.
