@@ -76,6 +76,7 @@ class RunOptions:
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
         rows: the rows of a drill that come from the user's scenarios. ``drill`` has their names, too.
+        lab: whether a user orders the faults during the run; see ``harness.lab.plan``.
         live: whether the run writes snapshots for the live page. It changes nothing else, and is not stored.
     """
 
@@ -150,6 +151,12 @@ class RunOptions:
         number("N", 1, 1000),
         "Payments that are due each second in the workload payments, whatever the cluster does. [default: 20]",
         off=None,
+    )
+    max_rate: float | None = load_option(
+        None, number("N", 1, 1000), "Highest rate that you can order in a lab. [default: twice the first]", off=None
+    )
+    speed: float | None = cluster_option(
+        None, number("N", 1, 10_000), "Simulated seconds of a lab in one real second. [default: 1]", needs=SIM, off=None
     )
     seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
     timing: int = cluster_option(
@@ -364,6 +371,7 @@ class RunOptions:
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
     rows: tuple[WrittenRow, ...] = ()
+    lab: bool = False
     live: bool = False
 
     @property

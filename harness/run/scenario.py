@@ -53,6 +53,8 @@ _NOT_IN_FILE: Final = (
     "hosts",
     "image",
     "no-keep-data",
+    "max-rate",
+    "speed",
 )
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
 # A run without these would not test what is asked.
