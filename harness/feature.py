@@ -17,6 +17,7 @@ from quorumquake.cluster.api.store import CollectsGarbage
 from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
+from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import Clock
@@ -54,6 +55,8 @@ class Settings:
     """Values that features set, so that the planner and the checkers need not know which features a run has."""
 
     why_no_epochs: str  # why the run has no epochs however long it is; empty if it may have some
+    rate: LoadRate = field(default_factory=lambda: LoadRate(None))  # the paced load follows its changes
+    checked_until_ns: int | None = None  # a streaming checker has judged the history so far; None if none runs
     elections: ElectionTimes | None = None  # how long a fault must last to depose a leader; None: it need not
     has_quick_elections: bool = False
     collects_garbage: bool = False
@@ -356,7 +359,7 @@ class Features:
     def __init__(self, spec: RunSpec, catalogue: Sequence[type[Feature]]) -> None:
         self.spec = spec
         self.catalogue = catalogue
-        self.settings = Settings(why_no_epochs(spec))
+        self.settings = Settings(why_no_epochs(spec), LoadRate(spec.first_rate, spec.rates))
         self.each = [feature(spec, self.settings) for feature in catalogue if feature.applies(spec)]
 
     @staticmethod

@@ -22,6 +22,7 @@ from quorumquake.cluster.api.errors import BelowSafePoint, TooOld
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, later
 from quorumquake.harness.core.interfaces import PENDING, Checker, Context, WorkloadOption
+from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import INVOKE, OK, READ, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -66,6 +67,9 @@ class Payments(TxnWorkload):
         WorkloadOption("accounts", 2000, "how many accounts there are", minimum=2),
         WorkloadOption("regions", 20, "over how many regions the accounts are spread", minimum=1),
         WorkloadOption("deadline", 3, "after how many seconds a payment or a read gives up", minimum=1),
+        WorkloadOption(
+            "whole_read_every", 0, "the seconds between two reads of all accounts; 0 means never", added_later=True
+        ),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
@@ -77,7 +81,7 @@ class Payments(TxnWorkload):
             raise UsageError(f"{regions} regions need {2 * regions} accounts, not {accounts}: change one of the two")
         if deadline > LONGEST_DEADLINE_S:
             raise UsageError(f"deadline is in seconds, and must be at most {LONGEST_DEADLINE_S}, not {deadline}")
-        self.rate = USUAL_RATE
+        self.rate = LoadRate(USUAL_RATE)
         self._layout = AccountKeys(run_id, accounts, workload=self.name)
         self._codec = RecordCodec(run_id)
         self._rounds = self._all_rounds = Rounds(accounts, regions)

@@ -58,7 +58,7 @@ from quorumquake.harness.config.option_types import (
 )
 from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.planned import PlannedFault, PlannedOp
+from quorumquake.harness.core.planned import PlannedFault, PlannedOp, RateChange
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.written import WrittenRow
 
@@ -75,6 +75,7 @@ class RunOptions:
         keeps_times: whether a person has written ``faults``. They then keep their times, and each must be verified.
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
+        rates: the changes of ``first_rate``, in the order of time.
         rows: the rows of a drill that come from the user's scenarios. ``drill`` has their names, too.
         lab: whether a user orders the faults during the run; see ``harness.lab.plan``.
         live: whether the run writes snapshots for the live page. It changes nothing else, and is not stored.
@@ -370,6 +371,7 @@ class RunOptions:
     keeps_times: bool = False
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
+    rates: tuple[RateChange, ...] = ()
     rows: tuple[WrittenRow, ...] = ()
     lab: bool = False
     live: bool = False
@@ -378,6 +380,11 @@ class RunOptions:
     def time_limit_ns(self) -> int:
         """Length of the main phase in nanoseconds."""
         return round(self.time_limit_s * SECOND)
+
+    @property
+    def first_rate(self) -> float | None:
+        """The payments a second at the start, or else the operations; None if there is no limit."""
+        return self.payments or self.rate or None
 
     @property
     def interval_ns(self) -> int:

@@ -233,8 +233,10 @@ def observed(generator: Generator, observe: Callable[[Op], None]) -> Generator:
     return _Observed(generator, observe)
 
 
-def stagger(generator: Generator, interval: int, name: str = "stagger") -> Generator:
+def stagger(generator: Generator, interval: int | Callable[[int], int], name: str = "stagger") -> Generator:
     """Give one operation per ``interval`` nanoseconds on average, over all threads, with uniformly random gaps.
+
+    ``interval`` may be a function of the time. An interval of 0 means no pauses.
 
     Several in one test need different names, because the name selects the stream of random numbers.
     """
@@ -251,7 +253,8 @@ def stagger(generator: Generator, interval: int, name: str = "stagger") -> Gener
         answer = generator.next(ctx)
         if is_taken(answer, ctx):
             # A timer that fires a little late does not lower the rate, and no burst follows an outage.
-            due = max(due, ctx.time - interval) + stream.between(0, 2 * interval)
+            mean = interval if isinstance(interval, int) else interval(ctx.time)
+            due = max(due, ctx.time - mean) + stream.between(0, 2 * mean)
         return answer
 
     return Modified(generator, next_op)

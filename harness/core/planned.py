@@ -179,3 +179,10 @@ class PlannedOp(msgspec.Struct, frozen=True):
     f: str
     value: Any = None
     modes: dict[str, Any] = {}
+
+
+class RateChange(msgspec.Struct, frozen=True):
+    """A new rate of the load, which holds after ``at``, in nanoseconds on the history's clock."""
+
+    at: int
+    rate: float

@@ -33,7 +33,7 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.reports.drill.reconciliation import write_reconciliation
 from quorumquake.reports.drill.section import drill_sections
-from quorumquake.workloads.payments import BALANCE, Payments
+from quorumquake.workloads.payments import BALANCE, USUAL_RATE, Payments
 
 if TYPE_CHECKING:
     from quorumquake.harness.drill.disaster.course import Course
@@ -83,7 +83,7 @@ class Drill(RecordedCheck):
             raise UsageError("a drill needs a cluster of TiKV, without a service above it")
         if not spec.cluster_choice.owned and not spec.is_guest:
             raise UsageError("a drill on a running cluster needs --hosts; `quorumquake hosts` drafts that file")
-        if spec.nemesis or spec.faults or spec.operations is not None:
+        if spec.nemesis or spec.faults or spec.rates or spec.operations is not None:
             raise UsageError("a drill has its own faults and load: omit --nemesis, and those of a scenario")
         if self.settings.elections is not None:
             raise UsageError("a drill keeps the servers' own settings: omit --deep")
@@ -149,7 +149,9 @@ class Drill(RecordedCheck):
         try:
             with watch.listening(self._record):
                 async with watch.closely(), asyncio.TaskGroup() as group:
-                    self._rows = group.create_task(rows.carry_out(self._plan, self._workload.rate, deadline))
+                    self._rows = group.create_task(
+                        rows.carry_out(self._plan, self.spec.payments or USUAL_RATE, deadline)
+                    )
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 

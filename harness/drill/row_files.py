@@ -59,7 +59,7 @@ def read_rows(paths: Sequence[Path], given: Mapping[str, Any]) -> RowFiles:
     notes = [
         f"{path}: the drill ignores {', '.join(ignored)}"
         for path, scenario in scenarios.items()
-        if (ignored := _ignored(scenario.written, used[path]))
+        if (ignored := _ignored(scenario.written, used[path]) + ["rates"] * bool(scenario.spec.rates))
     ]
     return RowFiles(tuple(rows.values()), _merged(options, used), notes)
 

@@ -25,7 +25,7 @@ class PaymentRate(Feature):
         if workload != Payments.name:
             return {}
         options = workload_options(workload, options_in_file(workload, given.get("workload-opt", {})))
-        clients = _clients_needed(options, given.get("payments") or USUAL_RATE)
+        clients = _clients_needed(options, max(given.get("payments") or USUAL_RATE, given.get("max-rate") or 0))
         return {"payments": USUAL_RATE, "rate": 0.0, "concurrency": clients}
 
     def refuse(self, workload: Workload) -> None:
@@ -36,7 +36,7 @@ class PaymentRate(Feature):
         spec = self.spec
         if spec.operations is not None or not spec.payments:
             return []
-        needed = _clients_needed(spec.workload_options, spec.payments)
+        needed = _clients_needed(spec.workload_options, max([spec.payments, *(each.rate for each in spec.rates)]))
         notes = []
         if spec.concurrency < needed:
             notes.append(f"with fewer than {needed} clients, stuck payments can keep others from beginning")
@@ -46,7 +46,7 @@ class PaymentRate(Feature):
 
     def join(self) -> bool:
         if isinstance(workload := self.run.workload, Payments) and self.spec.payments:
-            workload.rate = self.spec.payments
+            workload.rate = self.settings.rate
         return False
 
 

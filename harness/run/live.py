@@ -278,6 +278,7 @@ class LiveRun:
         """Let the watcher and the features do their periodic work, and return whether the run must end now."""
         # Without client processes there is no sequencer, and each entry is recorded at once.
         recorded_until = clock.now() if self._pool is None else self._sequenced_until
+        self._run.features.settings.rate.advance(recorded_until)
         self._watcher.tick()
         for feature in self.features:
             feature.tick(recorded_until)

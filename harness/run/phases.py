@@ -4,6 +4,7 @@ On a real cluster the last phase reads commits back, since tikv-client may repor
 partially.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -21,6 +22,7 @@ from quorumquake.harness.core.generators import (
     written,
 )
 from quorumquake.harness.core.interfaces import Generator, Inspects, ReadsBack
+from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
@@ -43,7 +45,8 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
         return generator
 
     load = wrapped("load", run.workload.generator())
-    paced = _paced(load, spec.rate, "rate") if spec.operations is None else clients(written(spec.operations))
+    rate = LoadRate(spec.rate) if spec.payments else run.features.settings.rate  # payments keep their own pace
+    paced = _paced(load, rate, "rate") if spec.operations is None else clients(written(spec.operations))
     main = time_limit(wrapped("paced load", paced), limit_ns)
     if nemesis is not None:
         faults = nemesis.generator()
@@ -70,17 +73,16 @@ def _final_phases(run: Run) -> list[Generator]:
     final = workload.final_generator()
     last = [] if final is None else [clients(marked_final(final))]
     if isinstance(workload, Inspects):
-        last.append(workload.inspection(_paced(workload.generator(), spec.rate, "rate after the faults")))
+        last.append(workload.inspection(_paced(workload.generator(), LoadRate(spec.rate), "rate after the faults")))
     if run.folder is not None and run.cluster.pd_addresses and isinstance(workload, ReadsBack):
         judge = partial(check_run, check_of(spec, known=()), run.folder, in_progress=True)
         last.append(clients(readback(workload, spec.readback, judge)))
     return last
 
 
-def _paced(load: Generator, rate: float, name: str) -> Generator:
-    """Give the load to the clients at ``rate`` operations a second (0: no limit). ``name`` names the random stream."""
-    work = clients(load)
-    return stagger(work, round(SECOND / rate), name) if rate else work
+def _paced(load: Generator, rate: LoadRate, name: str) -> Generator:
+    """Give the load to the clients at ``rate`` operations a second. ``name`` names the random stream."""
+    return stagger(clients(load), lambda now: round(SECOND / (rate.at(now) or math.inf)), name)
 
 
 def readback(workload: ReadsBack, share: float, judge: Callable[[], tuple[Results, History]]) -> Generator:

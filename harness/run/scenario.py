@@ -30,6 +30,7 @@ from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
+from quorumquake.harness.run.scenario_rates import rate_tables, with_rates
 from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import names_of
@@ -67,7 +68,10 @@ _MODES: Final = {
     "staleness_ms": whole_number(0),
 }
 # The keys besides the options.
-_KEYS: Final = ("scenario", "recorded", "title", "scaled", "waits", "workload", "operations", "faults", MAPPING)
+_KEYS: Final = (
+    *("scenario", "recorded", "title", "scaled", "waits", "workload"),
+    *("rates", "operations", "faults", MAPPING),
+)
 _USUAL_WORKLOAD: Final = "payments"  # that of a drill
 _LONGEST_TEXT: Final = 200
 
@@ -146,6 +150,8 @@ def scenario_text(scenario: Scenario) -> str:
                 lines.append(f"{name} = {toml_value(time_text(value * SECOND) if option.type is DURATION else value)}")
     if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
         lines.append(f"{MAPPING} = {toml_value(spec.mapping)}  # has the values that are {REMOVED} here")
+    if spec.rates and spec.operations is None:
+        lines += ["", _list("rates", rate_tables(spec.rates))]
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
     lines += ["", _list("faults", fault_tables(spec.faults or ()))]
@@ -222,6 +228,10 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
         extends=spec.extends and not keeps_times,  # an extension would add faults that the file lacks
         operations=None if operations is None else _read_operations(operations, spec, where),
     )
+    rates = _tables(content, "rates", where) if "rates" in content else ()
+    if rates and operations is not None:
+        raise UsageError(f"{where}the operations have their own times; remove the rates")
+    spec = with_rates(spec, rates, where, keeps_clients="concurrency" in {**typed, **options})
     scaled = FLAG.read(content.get("scaled", False), f"{where}scaled")
     written |= {"workload": workload} if "workload" in content else {}
     return Scenario(spec, recorded, notes, _text(content, "title", where), scaled, written)

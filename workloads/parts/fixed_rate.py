@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
+from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import DUE, INVOKE, OK, READ, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -27,19 +28,48 @@ def clients_for(rate: float, busy_s: float) -> int:
 
 @dataclass
 class _Series:
-    """The writes or the reads. Number ``n`` is due ``n`` intervals after the start of the history."""
+    """The writes or the reads. They are due at multiples of their interval, which is ``every`` intervals of writes."""
 
     f: str
     draw: Draw
-    interval_ns: int
-    number: int = 0  # of the next one
+    every: int
+    rate: LoadRate
+    number: int = 0  # of the next one; dropped ones count
+    due: int = 0
 
-    @property
-    def due(self) -> int:
-        return self.number * self.interval_ns
+    def __post_init__(self) -> None:
+        self._followed = 0  # so many changes of the rate
+        self._set_rate(self.rate.first, 0)
 
-    def drop_late(self, now: int) -> None:
-        self.number = max(self.number, -((LATEST_START_NS - now) // self.interval_ns))
+    def _set_rate(self, rate: float | None, since: int) -> None:
+        assert rate
+        self._interval = self.every * round(SECOND / rate)
+        self._since = since
+        self.due = since + -since % self._interval
+
+    def advance(self, steps: int = 1) -> None:
+        self.number += steps
+        self.due += steps * self._interval
+
+    def catch_up(self, now: int) -> None:
+        """Drop what is too late, and follow the changes of the rate.
+
+        A change takes the place of the first operation that would be due after it. Only then is the generator sure to
+        be asked, so the history does not depend on how often it is asked in between.
+        """
+        changes = self.rate.changes
+        while self._followed < len(changes):
+            change = changes[self._followed]
+            since = max((change.at // self._interval + 1) * self._interval, self._since)
+            self._drop_before(min(now - LATEST_START_NS, since))
+            if min(now, self.due) < since:
+                return
+            self._followed += 1
+            self._set_rate(change.rate, since)
+        self._drop_before(now - LATEST_START_NS)
+
+    def _drop_before(self, time: int) -> None:
+        self.advance(max(-((self.due - time) // self._interval), 0))
 
 
 class FixedRate(MainOperations):
@@ -50,17 +80,16 @@ class FixedRate(MainOperations):
     healthy cluster thus has a few busy clients, and one that works takes over from all that do not.
     """
 
-    def __init__(self, workload: TxnWorkload, rate: float, f: str, write: Draw, read: Draw) -> None:
+    def __init__(self, workload: TxnWorkload, rate: LoadRate, f: str, write: Draw, read: Draw) -> None:
         super().__init__(workload)
-        interval_ns = round(SECOND / rate)
-        self._series = (_Series(f, write, interval_ns), _Series(READ, read, WRITES_PER_READ * interval_ns))
+        self._series = (_Series(f, write, 1, rate), _Series(READ, read, WRITES_PER_READ, rate))
         self._thread_of: dict[int | str, int] = {}  # by process, of open operations
         self._ranks: dict[int, tuple[int, int]] = {}  # by thread; the lowest is next
 
     def next(self, ctx: Context) -> Op | Pending:
         """Return the oldest operation that is due and has a free client, or else a hint when the next one is due."""
         for series in self._series:
-            series.drop_late(ctx.time)
+            series.catch_up(ctx.time)
         for series in sorted(self._series, key=lambda series: series.due):
             if series.due > ctx.time:
                 return later(ctx, series.due)
@@ -72,7 +101,7 @@ class FixedRate(MainOperations):
         modes = self._draw_modes(self._stream(ctx, f"modes {series.f}"), series.f)
         drawn = series.draw(series.number, self._stream(ctx, series.f), modes)
         f, value = self._workload.in_mode(series.f, {**drawn, DUE: series.due}, modes)
-        series.number += 1
+        series.advance()
         self._thread_of[ctx.processes[thread]] = thread
         return Op(-1, ctx.time, ctx.processes[thread], INVOKE, f, value, ext=modes or None)
 
