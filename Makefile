@@ -53,6 +53,9 @@ $(READY): pyproject.toml $(LOCK)
 
 demo: $(READY)
 	$(BIN)/quorumquake run bank --seed 7
+	@echo
+	@echo "Now break a cluster by hand, and watch it in your browser:"
+	@echo "    $(BIN)/quorumquake lab"
 
 test: $(READY)
 	@$(MAKE) -j4 lint $(TYPED) imports unit

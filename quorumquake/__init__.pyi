@@ -98,6 +98,9 @@ from quorumquake.harness.history.recorder import Recorder as Recorder
 from quorumquake.harness.history.recording import Recording as Recording
 from quorumquake.harness.history.recording import record as record
 from quorumquake.harness.history.run_folder import RunFolder as RunFolder
+from quorumquake.harness.lab.api import Lab as Lab
+from quorumquake.harness.lab.api import lab as lab
+from quorumquake.harness.lab.client import OrderFailed as OrderFailed
 from quorumquake.harness.records.results import Results as Results
 from quorumquake.harness.run.assertions import assert_valid as assert_valid
 from quorumquake.harness.run.plan import Plan as Plan

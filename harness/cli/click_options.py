@@ -27,7 +27,7 @@ from quorumquake.harness.config.option_types import (
     ZONES,
     OptionType,
 )
-from quorumquake.harness.config.options import CERTIFICATES
+from quorumquake.harness.config.options import CERTIFICATES, RUN, SERVERS
 from quorumquake.harness.config.output_kinds import SCENARIO, OutputKind
 from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.config.server_settings import joined_settings
@@ -81,6 +81,32 @@ def takes_with_file(
             return command(typed=with_shared(typed, file, known, usual_cluster), **arguments)
 
         return takes(known)(CONFIG(call))
+
+    return decorate
+
+
+def watchable(out_in_file: Callable[..., str | None] = lambda **_: None) -> Callable[[Command], Command]:
+    """Return a decorator that carries out ``--watch``, for a command that ``takes`` the options of ``WATCH``.
+
+    ``out_in_file`` gets the command's arguments, and returns the folder for its runs if a file names that.
+    """
+
+    def decorate(command: Command) -> Command:
+        @functools.wraps(command)
+        def call(typed: dict[str, Any], **arguments: Any) -> ExitCode:
+            port = typed.pop("port", 0)
+            if not typed.pop("watch", False):
+                if port:
+                    raise UsageError("--port needs --watch")
+                return command(typed=typed, **arguments)
+            if arguments.get("dry_run") or "dry-run" in typed:
+                raise UsageError("--watch does not go together with --dry-run")
+            if typed.get("scheduler") or parse_cluster(typed.get("cluster", SIMULATED)).in_kubernetes:
+                raise UsageError("--watch shows only runs on this machine, so none of --scheduler or on Kubernetes")
+            out = Path(typed.get("resume") or typed.get("out") or out_in_file(**arguments) or RUN["out"].default)
+            return load("cli.page_commands").watch(functools.partial(command, typed=typed, **arguments), out, port)
+
+        return call
 
     return decorate
 
@@ -183,6 +209,14 @@ def has_binary(typed: Mapping[str, Any]) -> bool:
 def with_images(typed: dict[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
     """Return the options with an image instead of each binary. A dry run does not make these images."""
     return load("run.binaries").with_images(typed, dry_run=dry_run) if has_binary(typed) else typed
+
+
+def with_run_images(typed: dict[str, Any], config: Path | None, *, dry_run: bool = False) -> dict[str, Any]:
+    """Like ``with_images``, for a command that reads its TOML file itself. That file may choose the other server."""
+    if not has_binary(typed):
+        return typed
+    images = {name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image")}
+    return with_images(with_shared(typed, read_config(config), images), dry_run=dry_run)
 
 
 CONFIG = path_option("--config", "TOML file with options. [default: quorumquake.toml]")

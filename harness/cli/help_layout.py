@@ -12,7 +12,7 @@ from quorumquake.harness.cli.short_help import BRIEFLY, FIRST_COMMANDS, SHORT_HE
 from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNING, SIM, SQL, TIKV, Group, Option
 
 COMMANDS_BY_TASK: Final = {
-    "Test TiKV": ("run", "explore", "past-bugs", "fuzz", "guarantees"),
+    "Test TiKV": ("run", "lab", "explore", "past-bugs", "fuzz", "guarantees"),
     "Judge a release": ("gate", "drill", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink", "bug-report"),
     "Prepare": ("doctor", "list", "new", "cluster", "hosts", "test-driver"),

@@ -19,11 +19,13 @@ from quorumquake.harness.cli.click_options import (
     read_config,
     takes,
     takes_with_file,
+    watchable,
     with_images,
-    with_shared,
+    with_run_images,
 )
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
+from quorumquake.harness.cli.lab_parser import lab
 from quorumquake.harness.cli.setup_parser import doctor, hosts, new
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
@@ -44,8 +46,10 @@ from quorumquake.harness.config.command_options import (
     OF_RULES,
     OF_TABLES,
     ONLY_FOR_REAL_RUNS,
+    ONLY_IN_LAB,
     ONLY_IN_ROUNDS,
     TEST_DRIVER,
+    WATCH,
     output_of,
 )
 from quorumquake.harness.config.option_table import DOCKER, SIM, Group
@@ -73,6 +77,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
 VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
 
+_OF_RUN: Final = {name: option for name, option in RUN.items() if name not in ONLY_IN_LAB}
 _CREDENTIALS_OF_RUN: Final = {name: option.with_default("that of the run") for name, option in CREDENTIALS.items()}
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
 _OF_RELEASE: Final = {
@@ -119,7 +124,7 @@ def cli() -> None:
 
 @cli.command(cls=GroupedCommand)
 @click.argument("workload", required=False)
-@takes(RUN, SERVERS, BINARIES, JOBS, DETAILED_OUTPUT)
+@takes(_OF_RUN, SERVERS, BINARIES, JOBS, DETAILED_OUTPUT, WATCH)
 @CONFIG
 @dry_run_option("Print the fault schedule and stop.")
 @click.option(
@@ -140,6 +145,7 @@ def cli() -> None:
 @output_file_option(
     "--save-scenario", SCENARIO, "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT
 )
+@watchable(lambda config, **_: read_config(config).get("out"))
 def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     """Test a cluster under faults.
 
@@ -147,11 +153,9 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     `quorumquake list workloads` names the others.
     """
     jobs = typed.pop("jobs", None)
-    if has_binary(typed):
-        if given["dry_run"] and given["save_scenario"]:
-            raise UsageError("a dry run makes no image of a binary, so --save-scenario cannot name one: omit --dry-run")
-        images = {name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image")}
-        typed = with_images(with_shared(typed, read_config(given["config"]), images), dry_run=given["dry_run"])
+    if has_binary(typed) and given["dry_run"] and given["save_scenario"]:
+        raise UsageError("a dry run makes no image of a binary, so --save-scenario cannot name one: omit --dry-run")
+    typed = with_run_images(typed, given["config"], dry_run=given["dry_run"])
     return load("cli.commands").run(typed=typed, jobs=jobs, **given)
 
 
@@ -168,8 +172,10 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     {"concurrency": RUN["concurrency"].with_default("drawn for each run; in Docker as in a deep run")},
     BINARIES,
     EXPLORE,
+    WATCH,
 )
 @_JUNIT
+@watchable()
 def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Search for faults and timings that break a promise.
 
@@ -276,11 +282,13 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     TRACES,
     JOBS,
     DETAILED_OUTPUT,
+    WATCH,
 )
 @CONFIG
 @dry_run_option("Print the runs with their faults, and stop.")
 @_JUNIT
 @_MARKDOWN
+@watchable(lambda file, **_: load("gate.command").out_of(file))
 def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) -> ExitCode:
     """Run everything that a release must pass.
 
@@ -290,7 +298,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
 
 
 @cli.command(cls=GroupedCommand)
-@takes_with_file(DRILL, OF_DRILLS_RUNS, BINARIES)
+@takes_with_file(DRILL, OF_DRILLS_RUNS, BINARIES, WATCH)
 @click.option(
     "--limit",
     cls=GroupedOption,
@@ -311,6 +319,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
 @dry_run_option("Print the failures and stop.")
 @_JUNIT
 @_MARKDOWN
+@watchable()
 def drill(
     typed: dict[str, Any], limit: tuple[str, ...], scenario: tuple[Path, ...], junit: Path | None, **given: Any
 ) -> ExitCode:
@@ -530,7 +539,7 @@ def list_(**options: Any) -> ExitCode:
     return load("cli.commands").list_(**options)
 
 
-for command in (new, doctor, hosts, cluster):
+for command in (lab, new, doctor, hosts, cluster):
     cli.add_command(command)
 
 

@@ -80,6 +80,8 @@ def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
     faults = planned_faults(spec.nemesis, details=output.details)
     if plan.schedule.drill:
         faults = f"a drill of {count(len(plan.schedule.drill.rows), 'failure')}"
+    if spec.lab:
+        faults = "faults by your orders"
     if kubernetes := facilities_of(plan.cluster).kubernetes:
         say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")

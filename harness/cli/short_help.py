@@ -59,6 +59,22 @@ SHORT_HELP: Final = {
             *("--concurrency", "--seed", "--bug", "--fail-fast", "--dry-run", "--out"),
         ),
     ),
+    "lab": ShortHelp(("lab", "lab --cluster docker --topology topology.yaml", "lab inject kill --on kv1 --for 30s")),
+    "lab start": ShortHelp(
+        ("lab start --cluster docker --version v8.5.8", "lab bank --speed 10"),
+        ("--cluster", "--topology", "--nemesis", "--max-rate", "--port"),
+        {"--cluster": "Simulated, in Docker, or running.", "--nemesis": "Further faults to prepare."},
+    ),
+    "lab inject": ShortHelp(
+        ("lab inject kill --on kv1 --for 30s", "lab inject partition --on kv1 --to pd direction=out"),
+        ("--on", "--to", "--for", "--yes", "--port"),
+    ),
+    "lab heal": ShortHelp(("lab heal", "lab heal 2"), ("--port",)),
+    "lab rate": ShortHelp(("lab rate 40",), ("--port",)),
+    "lab note": ShortHelp(("lab note 'the alert has fired'",), ("--port",)),
+    "lab wait": ShortHelp(("lab wait leaders-left --on kv1", "lab wait"), ("--on", "--limit", "--port")),
+    "lab status": ShortHelp(("lab status", "lab status --format json"), ("--port", "--format")),
+    "lab end": ShortHelp(("lab end",), ("--port",)),
     "explore": ShortHelp(
         (
             "explore --cluster docker --version v8.5.8 --only-new",

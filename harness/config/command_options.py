@@ -22,6 +22,7 @@ from quorumquake.harness.config.option_types import (
     FILE,
     FLAG,
     JOB_COUNT,
+    LISTENER,
     MEMORY,
     NAMES,
     SCHEDULER,
@@ -50,6 +51,17 @@ class BinaryOptions:
 
     kv_binary: str = docker_option("", FILE, "A tikv-server to test in Docker. --version then chooses only PD.")
     pd_binary: str = docker_option("", FILE, "A pd-server to use instead of the image of PD.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class PageOptions:
+    """The live page of a command. No file can ask for it, because it opens a port."""
+
+    watch: bool = output_option(False, FLAG, "Show the runs live on a page, and print its address.")
+    port: int | None = output_option(None, whole_number(1, 65_535), "Port of the page. [default: a free one]")
+    metrics: tuple[str, int] | None = output_option(
+        None, LISTENER, "Offer the figures and faults to Prometheus at this address, without a token."
+    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -233,6 +245,29 @@ OF_DRILLS_RUNS: Final = (
     | HOSTS
     | KUBERNETES
 )
+PAGE: Final = options_of(PageOptions)
+WATCH: Final = {name: PAGE[name] for name in ("watch", "port")}
+LAB_PAGE: Final = {name: PAGE[name] for name in ("port", "metrics")}
+ONLY_IN_LAB: Final = ("max-rate", "speed")
+# What plans faults in advance, and what is for Kubernetes or for other systems.
+NOT_IN_LAB: Final = frozenset(
+    (
+        *("nemesis-interval", "drill", "failure-time", "two-sites", "upgrade-to", *OF_DISASTERS, *KUBERNETES),
+        *("isolation", "reader", "steady", "target", "mapping", "trace-url"),
+    )
+)
+OF_LAB: Final = {name: each for name, each in (RUN | SERVERS).items() if name not in NOT_IN_LAB} | {
+    "cluster": replace(
+        RUN["cluster"],
+        type=RUN["cluster"].type._replace(metavar="sim|docker[:NAME]|pd://HOST:PORT"),
+        help="The cluster: simulated, in Docker, or running at pd://.",
+    ),
+    "nemesis": replace(
+        RUN["nemesis"], help="Also prepare these faults, which change settings. With --hosts: all that you allow."
+    ),
+    "time-limit": replace(RUN["time-limit"], help="How long the lab can last, by the cluster's clock. [default: 4h]"),
+    "rate": replace(RUN["rate"], help="Operations per second at first, for a workload other than payments."),
+}
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 FUZZ: Final = options_of(FuzzOptions)

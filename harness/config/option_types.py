@@ -177,6 +177,13 @@ def _scheduler(value: str) -> str:
     return value
 
 
+def _listener(value: str) -> tuple[str, int]:
+    match = re.fullmatch(r"(?:\[([0-9a-f:]+)\]|([\w.-]+)):(\d{1,5})", value, re.ASCII | re.IGNORECASE)
+    if match is None:
+        raise ValueError
+    return match[1] or match[2], _within(int(match[3]), 1, 65_535)
+
+
 def _pairs(value: Any) -> dict[str, Any]:
     """Parse ``NAME=VALUE`` texts into a dict. A dict from a file or from Python is returned as it is."""
     if isinstance(value, dict):
@@ -306,6 +313,7 @@ JOB_COUNT: Final = OptionType(
     f"a whole number from 1 to {MOST_JOBS}, or auto",
     lambda value: AUTO_JOBS if value == "auto" else _within(int(str(value)), 1, MOST_JOBS),
 )
+LISTENER: Final = OptionType("HOST:PORT", "a host and a port, such as 127.0.0.1:9464", _listener)
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler, is_secret=True)
 TRACE_URL: Final = OptionType(
     "TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url, is_secret=True

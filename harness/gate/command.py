@@ -92,6 +92,11 @@ def run_gate(
     return stored.conclude(outcomes, code)
 
 
+def out_of(path: Path) -> str | None:
+    """Return the folder for the runs, if a gate file names it. Raises UsageError."""
+    return read_options({"out": read_gate(path).options.get("out")}, RUN, f"{path}: ").get("out")
+
+
 def _plan(gate: GateFile, typed: Mapping[str, Any], shared: Mapping[str, Any]) -> _PlannedGate:
     """Make all runs of a gate. ``shared`` has the options of ``quorumquake.toml``. Raises UsageError."""
     typed = {**shared_options(shared, _common_options(gate, typed)), **typed}

@@ -6,6 +6,8 @@ import msgspec
 
 from quorumquake.harness.core.record import Record
 
+LOOPBACK: Final = "127.0.0.1"
+
 
 class _Order(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="order"):
     """What a user asks of a lab. An order with the ``key`` of an earlier one only gets its answer again."""
@@ -108,6 +110,21 @@ class Menu(msgspec.Struct, frozen=True):
     forms: list[Form]
     max_rate: float
     states: list[str] = []
+
+
+class Address(msgspec.Struct, frozen=True):
+    """Where the live page listens, and the token that it asks for. Neither belongs in a run folder."""
+
+    port: int
+    token: str
+
+    @property
+    def url(self) -> str:
+        """The address for a browser, which sends the part behind ``#`` to no server."""
+        return f"http://{LOOPBACK}:{self.port}/#{self.token}"
+
+    def __repr__(self) -> str:
+        return f"Address(port={self.port})"  # tracebacks of pytest show arguments
 
 
 class Note(msgspec.Struct, frozen=True, tag="note"):

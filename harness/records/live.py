@@ -184,6 +184,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         running: a command with several workers has several runs.
         result: the verdict of a lab or a single run, once ``phase`` is ``ended``.
         earlier: the latest runs of the folder, the newest first.
+        exit_code: that of the command, once ``phase`` is ``ended``.
     """
 
     served_at: float
@@ -193,3 +194,4 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     running: list[Snapshot] = []
     result: EndedRun | None = None
     earlier: list[EndedRun] = []
+    exit_code: int | None = None

@@ -3,8 +3,11 @@
 Whatever fails on the way, the operations recorded until then are judged: an anomaly counts more than the failure.
 """
 
+import dataclasses
+import os
 import traceback
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -22,6 +25,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announcer
 from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
@@ -55,6 +59,15 @@ def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
     watcher = watcher or Watcher()
     folder = RunFolder.create(Path(spec.out), plan.workload.name, f"seed{spec.seed}")
     watcher.say(f"recording to {folder.path}")
+    if not (announcements := os.environ.get(ANNOUNCEMENTS)):
+        return _run_in(folder, plan, watcher)
+    watched = msgspec.structs.replace(plan, spec=dataclasses.replace(spec, live=True))
+    with closing(Announcer(Path(announcements), folder.path, watcher)) as announcer:
+        return _run_in(folder, watched, announcer)
+
+
+def _run_in(folder: RunFolder, plan: Plan, watcher: Watcher) -> Finished:
+    spec = plan.spec
     if not spec.cluster_choice.in_kubernetes:
         return run_here(plan, folder, watcher)
     from quorumquake.harness.run.kubernetes import run_in_job  # noqa: PLC0415 (only needed here)
@@ -70,7 +83,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
     with HeldCluster(plan, folder, watcher) as held:  # servers in Docker run until the end of this block
         live = record_run(plan, folder, watcher)
 
-        watcher.say("checking the history")
+        watcher.say(CHECKING)
         results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
         held.save_evidence(live.features, results, history)
     results.warnings += live.warnings

@@ -24,6 +24,7 @@ FILES = (
     "tikv",
     "base",
     "pr.diff",
+    "topology.yaml",
 )  # which the examples expect to exist
 
 
@@ -80,7 +81,8 @@ def parsed(words):
     """Parse a command line without running it, and return its values by name."""
     command, rest = cli, list(words)
     while isinstance(command, click.Group):
-        command = command.commands[rest.pop(0)]
+        is_named = command.name != "lab" or (rest and rest[0] in command.commands)
+        command = command.commands[rest.pop(0) if is_named else "start"]
     return command.make_context(command.name, rest).params
 
 

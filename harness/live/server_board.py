@@ -1,0 +1,143 @@
+"""What the server of the live page knows about its command: the runs in progress, the earlier ones, and the end."""
+
+import hmac
+import os
+import secrets
+import threading
+import time
+from concurrent.futures import Future
+from pathlib import Path
+from typing import Final, Literal
+
+import psutil
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound
+from quorumquake.harness.live.snapshots import read_snapshot
+from quorumquake.harness.records.live import EndedRun, Snapshot, View
+from quorumquake.harness.run.announcement import CHECKING, Announcement
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.index.page import find_runs
+from quorumquake.reports.index.rows import run_row
+
+MOST_EARLIER: Final = 30
+_PATH: Final = 4096  # characters
+_VERDICTS: Final[dict[str, Literal["valid", "invalid"]]] = {"valid": "valid", "anomaly": "invalid"}
+
+
+class Board:
+    """Makes the view for each poll. Any thread may call it.
+
+    Args:
+        announcements: the folder of ``harness.run.announcement``.
+        out: the folder with the earlier runs. It is searched once, after the first poll.
+        idle_step: what the command does while no run is in progress.
+
+    Attributes:
+        end: gets the exit code of the command, and a sentence on it.
+    """
+
+    def __init__(self, announcements: Path, out: Path, idle_step: str) -> None:
+        self.end = Future[tuple[ExitCode, str]]()
+        self.end.set_running_or_notify_cancel()  # a request that gives up waiting must not cancel it
+        self._announcements = announcements
+        self._out = out.absolute()
+        self._idle_step = idle_step
+        self._secret = secrets.token_bytes(32)
+        self._lock = threading.Lock()
+        self._search = threading.Thread(target=self._find_earlier, daemon=True)
+        self._found: list[Path] = []
+        self._ended: list[Path] = []  # of this command
+        self._had_snapshot: set[Path] = set()
+        self._rows: dict[Path, EndedRun] = {}
+        self._reports: dict[str, Path] = {}
+
+    def view(self) -> View:
+        """Return the state of the command, without ``takes_orders``."""
+        with self._lock:
+            if self._search.ident is None:
+                self._search.start()
+            has_ended = self.end.done()  # first, so that the end never comes without the last run
+            steps = self._steps()
+            earlier = self._earlier(steps)
+            if has_ended:
+                return self._last_view(earlier)
+            running = {folder: snapshot for folder in steps if (snapshot := read_snapshot(folder))}
+            self._had_snapshot.update(running)
+            if running:
+                return View(served_at=time.time(), phase="running", running=[*running.values()], earlier=earlier)
+            folder, step = next(iter(steps.items()), (None, self._idle_step))
+            is_late = step == CHECKING or folder in self._had_snapshot or bool(self._ended and not steps)
+            return View(served_at=time.time(), phase="checking" if is_late else "starting", step=step, earlier=earlier)
+
+    def snapshots(self) -> list[Snapshot]:
+        """Return the latest snapshot of each run in progress."""
+        with self._lock:
+            return [snapshot for folder in self._steps() if (snapshot := read_snapshot(folder))]
+
+    def report(self, key: str) -> Path | None:
+        """Return the report that a view has listed under this key; None if there is none."""
+        report = self._reports.get(key)
+        return report if report and _is_plain_file(report) else None
+
+    def _steps(self) -> dict[Path, str]:
+        """Return the step of each run in progress by its folder, the oldest first, and note those that have ended."""
+        steps: dict[Path, str] = {}
+        for file in self._announcements.glob("*.json"):
+            if not (run := read_if_sound(file, Announcement)):
+                continue
+            folder = Path(os.fsdecode(run.folder))
+            if run.has_ended or not psutil.pid_exists(run.pid):
+                file.unlink(missing_ok=True)
+                self._ended.append(folder)
+                self._rows.pop(folder, None)
+            else:
+                steps[folder] = run.step
+        return dict(sorted(steps.items(), key=lambda item: item[0].name))
+
+    def _find_earlier(self) -> None:
+        self._found = _newest({run.path for run in find_runs(self._out)})
+
+    def _earlier(self, in_progress: dict[Path, str]) -> list[EndedRun]:
+        folders = _newest({*self._found, *self._ended} - in_progress.keys())
+        self._rows = {folder: self._rows.get(folder) or self._row(folder) for folder in folders}
+        return [*self._rows.values()]
+
+    def _row(self, path: Path) -> EndedRun:
+        folder = RunFolder(path)
+        row = run_row(folder)
+        key = hmac.new(self._secret, os.fsencode(path), "sha256").hexdigest()[:32]
+        self._reports[key] = folder.report
+        return EndedRun(
+            name=row.label or row.workload or printable(path.name),
+            folder=printable(str(path), _PATH),
+            verdict=_VERDICTS.get(row.verdict, "unknown"),
+            headline=row.sentence,
+            report=f"reports/{key}/{REPORT}" if _is_plain_file(folder.report) else "",
+            scenario=printable(str(folder.scenario), _PATH) if _is_plain_file(folder.scenario) else "",
+        )
+
+    def _last_view(self, earlier: list[EndedRun]) -> View:
+        """Give the verdict of a single run as the result, unless the command ends otherwise, as at a broken limit."""
+        code, sentence = self.end.result()
+        result = self._rows.get(self._ended[0]) if len(self._ended) == 1 else None
+        if result and result.verdict != _VERDICTS.get(verdict_of(code), "unknown"):
+            result = None
+        step = sentence or ("" if result else f"The command has ended with exit code {code:d}: {verdict_of(code)}.")
+        others = [run for run in earlier if run is not result]
+        return View(served_at=time.time(), phase="ended", step=step, result=result, earlier=others, exit_code=int(code))
+
+
+def _newest(folders: set[Path]) -> list[Path]:
+    """Return the latest folders that still exist: a search removes those of most runs. Names begin with the time."""
+    newest: list[Path] = []
+    for folder in sorted(folders, key=lambda each: (each.name, each), reverse=True):
+        if len(newest) < MOST_EARLIER and folder.is_dir():
+            newest.append(folder)
+    return newest
+
+
+def _is_plain_file(path: Path) -> bool:
+    """Return whether this is a file and no link: a run folder may come from someone else."""
+    return path.is_file() and not path.is_symlink()

@@ -1,0 +1,72 @@
+"""Tells the live page of a command about its runs, also about those in worker processes.
+
+The command names an empty folder in a variable, which its workers inherit. Each run keeps one small file there. So no
+command has to pass an option to its runs, and the page never searches for them.
+"""
+
+import contextlib
+import os
+import secrets
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.interfaces import Watcher
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.text import printable
+
+ANNOUNCEMENTS: Final = "QUORUMQUAKE_ANNOUNCEMENTS"  # the variable
+CHECKING: Final = "checking the history"
+
+
+class Announcement(msgspec.Struct, frozen=True):
+    """A run of a watched command. ``folder`` is a path as bytes, since it need not be Unicode."""
+
+    folder: bytes
+    pid: int
+    step: str = ""
+    has_ended: bool = False
+
+
+class Announcer(Watcher):
+    """Keeps the announcement of a run up to date, and passes all progress on. Always ``close`` it."""
+
+    def __init__(self, announcements: Path, run_folder: Path, watcher: Watcher) -> None:
+        self._file = announcements / f"{secrets.token_hex(8)}.json"
+        self._folder = os.fsencode(run_folder.absolute())
+        self._watcher = watcher
+        self._write("starting the cluster")
+
+    def say(self, sentence: str) -> None:
+        """Pass a sentence on, and announce the check."""
+        if sentence == CHECKING:
+            self._write(sentence)
+        self._watcher.say(sentence)
+
+    def step(self, what: str) -> None:
+        """Announce a step, and pass it on."""
+        self._write(printable(what))
+        self._watcher.step(what)
+
+    def observe(self, op: Op) -> None:
+        """Pass an operation on."""
+        self._watcher.observe(op)
+
+    def tick(self) -> None:
+        """Pass a tick on."""
+        self._watcher.tick()
+
+    def judged(self, operations: int) -> None:
+        """Pass the progress of the check on."""
+        self._watcher.judged(operations)
+
+    def close(self) -> None:
+        """Announce the end of the run."""
+        self._write("", has_ended=True)
+
+    def _write(self, step: str, *, has_ended: bool = False) -> None:
+        draft = self._file.with_suffix(".draft")
+        with contextlib.suppress(OSError):  # the page must never disturb the run
+            draft.write_bytes(msgspec.json.encode(Announcement(self._folder, os.getpid(), step, has_ended)))
+            draft.replace(self._file)
