@@ -32,6 +32,7 @@ if TYPE_CHECKING:  # a client process needs none of these
     from quorumquake.harness.history.history import History
     from quorumquake.harness.history.server_exits import ServerExit
     from quorumquake.harness.records.live import Snapshot
+    from quorumquake.harness.records.series import Sample
     from quorumquake.nemesis.client import NemesisClient
     from quorumquake.nemesis.schedule import Schedule
     from quorumquake.nemesis.schedule_builder import ElectionTimes
@@ -70,6 +71,9 @@ class Settings:
     is_timed: bool = False  # a drill times the payments: no feature may burden the servers, or plan a fault
     live_parts: list[Callable[[Snapshot], Snapshot]] = field(default_factory=list)  # each amends the live snapshots
     watch: Watch | None = None  # see ``Run.watch``
+    live_watch: Watch | None = None  # always fresh, with ``live``; only read it. No step or drill notices its polls
+    sample_listeners: list[Callable[[Sample], None]] = field(default_factory=list)  # each gets the servers' series
+    exits: Sequence[ServerExit] = ()  # the servers that have ended by themselves so far
     watched_keys: Sequence[bytes] = ()  # sorted; they replace the workload's keys for the watch. Set in ``join``
     next_upgrade_step: Callable[[int], Op] | None = None  # for a drill; it takes an id. Set when the run begins
 

@@ -37,6 +37,11 @@ class ServerExits:
         self._exits = exits
 
     def check(self, history: History, context: CheckContext) -> Verdict:
+        """Judge the exits under the faults of a history."""
+        del context
+        return self.judge(faults_of(history))
+
+    def judge(self, faults: Sequence[InjectedFault]) -> Verdict:
         """Return invalid if a server crashed or lost its data, and unknown if one ended for another unexpected reason.
 
         A crash is no failure if it follows a fault that TiKV does not promise to survive. A server that gives up while
@@ -44,8 +49,6 @@ class ServerExits:
         The row of a fault says which exits it excuses; ``DiskExits`` and ``DamageExits`` say what else faults of disks
         and files change. A panic at a failpoint that this run has set is a fault.
         """
-        del context
-        faults = faults_of(history)
         beyond = [fault.start_ns for fault in faults if fault.exceeds_assumptions]
         damage = DamageExits(faults)
         exits = [_gravest(each.judged_again(), damage) for each in self._exits]

@@ -48,6 +48,7 @@ _NAMES: Final = (
     "features.request_tracing:RequestTracing",
     "rules.message_recording:MessageRecording",  # after the features that lower a safe point
     "features.exits:ExitWatch",
+    "live.feature:Live",
     "features.written_faults:WrittenFaults",
     "features.library_blame:LibraryBlame",  # after the features that add verdicts
     "rules.feature:BrokenRules",  # after LibraryBlame, whose excuses are for anomalies of the history

@@ -104,6 +104,7 @@ class _Watch:
             return False
         self._failure = None
         self._seen_until = now
+        self._run.features.settings.exits = exits
         self._write(exits)
         for each in exits:
             self._report_once(each, late=each.failing and now - each.time > START_S * SECOND)

@@ -3,14 +3,14 @@
 Labels hold no text of a user, and no ID of a fault or a region, so a long run adds no series without end.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, Metric, generate_latest
 from prometheus_client.registry import Collector
 
-from quorumquake.harness.records.live import Snapshot
+from quorumquake.harness.records.live import Fault, Snapshot
 
 CONTENT_TYPE: Final = CONTENT_TYPE_PLAIN_0_0_4
 RECENT_S: Final = 15  # a usual interval between two scrapes
@@ -24,7 +24,8 @@ _HELP: Final = {
     "operations": "The completed operations of the workload. The outcome of info is unknown.",
     "latency_p99_seconds": f"The highest p99 of the successful operations of one second, in the last {RECENT_S} s.",
     "planned_rate": "The operations per second that the clients are asked for.",
-    "fault": f"1 while a fault is in force on a target, and 0 after it. A shorter one shows for {RECENT_S} s.",
+    "fault": "1 while a fault is in force on a target, and 0 for some minutes after it.",
+    "fault_start_timestamp_seconds": "When such a fault last began. It also shows a fault between two scrapes.",
     "server_state": "1 for the state of a server, in the view of the harness or of PD.",
     "server_leaders": "The regions that a store leads.",
     "server_evicted": "1 while PD keeps leaders away from a store, because it was slow.",
@@ -66,7 +67,7 @@ def _figures(snapshot: Snapshot) -> Iterator[Figure]:
     yield "checked_seconds", {}, snapshot.checked_until
     for outcome, total in snapshot.totals.items():
         yield "operations", {"outcome": outcome}, total
-    recent = [ms / 1000 for ms in snapshot.load.p99_ms[-RECENT_S:] if ms is not None]
+    recent = [round(ms / 1000, 4) for ms in snapshot.load.p99_ms[-RECENT_S:] if ms is not None]
     yield "latency_p99_seconds", {}, max(recent, default=None)
     yield "planned_rate", {}, snapshot.rate
     yield from _faults(snapshot)
@@ -78,16 +79,19 @@ def _figures(snapshot: Snapshot) -> Iterator[Figure]:
     if snapshot.regions:
         latest = [region.writes[-RECENT_S:].rstrip(".")[-1:] for region in snapshot.regions]
         yield "regions_without_writes", {}, latest.count("-")
-    yield "anomalies", {}, len(snapshot.findings)
+    yield "anomalies", {}, len(snapshot.findings) + snapshot.more_findings
 
 
 def _faults(snapshot: Snapshot) -> Iterator[Figure]:
-    """Give one figure for each kind and target. A fault that would fit between two scrapes stays for longer."""
-    in_force: dict[tuple[str, str], bool] = {}
+    """Give the figures of each kind and target once, although several faults may share them."""
+    same = defaultdict[tuple[str, str], list[Fault]](list)
     for fault in snapshot.faults:
         if fault.state not in ("starting", "failed"):
-            is_shown = fault.end is None or snapshot.now - fault.start < RECENT_S
             for target in fault.nodes or [""]:
-                in_force[fault.kind, target] = in_force.get((fault.kind, target), False) or is_shown
-    for (kind, target), is_shown in in_force.items():
-        yield "fault", {"kind": kind, "target": target}, is_shown
+                same[fault.kind, target].append(fault)
+    for (kind, target), faults in same.items():
+        labels = {"kind": kind, "target": target}
+        yield "fault", labels, any(fault.end is None for fault in faults)
+        if snapshot.speed:
+            ago_s = (snapshot.now - max(fault.start for fault in faults)) / snapshot.speed
+            yield "fault_start_timestamp_seconds", labels, round(snapshot.written_at - ago_s)

@@ -15,7 +15,8 @@ class Node(msgspec.Struct, frozen=True):
 
     Attributes:
         role: ``pd`` or ``kv``.
-        ours: what the harness knows, such as ``running``, ``killed``, ``paused`` or ``exited``.
+        ours: what the harness knows, such as ``running``, ``killed``, ``paused`` or ``exited``; empty for a server
+            that it does not control.
         pd_view: such as ``Up``, ``Disconnected`` or ``Down``; of a member of PD, ``leader`` or empty.
         differs: whether these two views contradict each other.
         leaders: the regions that it leads, according to PD.
@@ -78,6 +79,7 @@ class Region(msgspec.Struct, frozen=True):
     """A region of the workload's keys.
 
     Attributes:
+        id: according to PD; 0 if that is not known. After a merge, several have the same one.
         writes: a letter for each second of ``Load``: ``+`` if a write succeeded, ``-`` if writes only failed or
             waited, and ``.`` if none was tried.
     """
@@ -88,7 +90,10 @@ class Region(msgspec.Struct, frozen=True):
 
 
 class Series(msgspec.Struct, frozen=True):
-    """One measure of one server, or of the machine if ``node`` is empty. Each point is a time and a value."""
+    """One measure of one server, or of the machine if ``node`` is empty. Each point is a time and a value.
+
+    The measures and their units are those of the report's timeline; that of the machine is ``busy``.
+    """
 
     node: str
     measure: str
@@ -134,7 +139,9 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
         checked_until: the streaming checker has judged the history up to this time; None if the workload has none.
         too_little: why the run would get no verdict if it ended now; empty if it has done enough.
         totals: the operations since the start, by ``ok``, ``failed`` and ``info``.
+        more_regions: how many are left out of ``regions``. Those without writes are the last to be left out.
         costs: the latest ones; empty outside a lab.
+        more_findings: how many came after those in ``findings``.
     """
 
     written_at: float
@@ -153,9 +160,11 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     marks: list[Mark] = []
     load: Load = Load()
     regions: list[Region] = []
+    more_regions: int = 0
     series: list[Series] = []
     costs: list[Cost] = []
     findings: list[Finding] = []
+    more_findings: int = 0
 
 
 class EndedRun(msgspec.Struct, frozen=True):

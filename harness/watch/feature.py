@@ -3,16 +3,19 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Final
 
 from quorumquake.cluster.api.evictions import Evictions
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, Feature, StopMode
-from quorumquake.harness.records.series import SERIES
+from quorumquake.harness.records.series import SERIES, Sample
 from quorumquake.harness.watch.beginning import warnings_at_start
 from quorumquake.harness.watch.leaders import record_leaders
 from quorumquake.harness.watch.watch import ClusterWatch
+
+_LIVE_NS: Final = SECOND // 2  # between two looks at a simulated cluster
 
 
 class Watching(Feature):
@@ -21,6 +24,11 @@ class Watching(Feature):
     def join(self) -> bool:
         has_lookout = facilities_of(self.run.cluster).lookout is not None
         self._watch = self.settings.watch = ClusterWatch() if has_lookout else None
+        self._live_watch: ClusterWatch | None = None
+        if self._watch and self.spec.live:
+            # In a simulation, further polls of the same watch would move the moments at which steps see a state.
+            is_apart = self.run.cluster.deterministic
+            self._live_watch = self.settings.live_watch = ClusterWatch() if is_apart else self._watch
         return has_lookout or self.run.folder is not None
 
     @contextlib.asynccontextmanager
@@ -31,6 +39,8 @@ class Watching(Feature):
                 keys = self.settings.watched_keys or sorted(set(run.workload.keys()))
                 self._watch.open(open_lookout(keys), len(keys))
                 stack.push_async_callback(self._watch.lookout.close)
+                if self._live_watch and self._live_watch is not self._watch:
+                    self._live_watch.open(open_lookout(keys), len(keys))
                 if choice.real_tikv and not choice.new_servers:
                     if run.cluster.nodes:  # otherwise the run injects no fault into a server
                         await stack.enter_async_context(self._without_evictions(self._watch))
@@ -62,8 +72,8 @@ class Watching(Feature):
         return self.run.is_asked_to_stop() or any(map(self.run.is_stopping, StopMode))
 
     def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask | None:
-        if self._watch:
-            self._watch.clock = clock
+        for watch in filter(None, (self._watch, self._live_watch)):
+            watch.clock = clock
         return self._record(clock) if self.run.folder else None
 
     async def _record(self, clock: Clock) -> None:
@@ -71,13 +81,27 @@ class Watching(Feature):
         assert run.folder is not None
         async with asyncio.TaskGroup() as group:
             group.create_task(record_leaders(run.cluster.faults, run.folder, clock, run.warn))
+            if self._live_watch:
+                group.create_task(self._keep_fresh(self._live_watch, clock))
             if self._watch and not run.cluster.deterministic:
                 from quorumquake.harness.watch.sampler import Sampler  # noqa: PLC0415 (psutil is slow to load)
 
-                folder = run.folder
-                sampler = Sampler(self._watch, run.cluster, lambda sample: SERIES.append(folder, [sample]))
+                sampler = Sampler(self._watch, run.cluster, self._add_sample)
                 for follow in (sampler.follow, sampler.follow_machine, sampler.follow_remote_servers):
                     group.create_task(self._warn_of_failure(follow, clock))
+
+    async def _keep_fresh(self, watch: ClusterWatch, clock: Clock) -> None:
+        with contextlib.suppress(Exception):  # the live page then shows the age of its values
+            async with watch.closely() if watch is self._watch else contextlib.nullcontext():
+                while True:
+                    await watch.refresh()  # it does nothing within ``closely``, which would slow a simulation
+                    await clock.sleep_until(clock.now() + _LIVE_NS)
+
+    def _add_sample(self, sample: Sample) -> None:
+        assert self.run.folder is not None
+        for listener in self.settings.sample_listeners:
+            listener(sample)
+        SERIES.append(self.run.folder, [sample])
 
     async def _warn_of_failure(self, follow: Callable[[], Awaitable[None]], clock: Clock) -> None:
         try:

@@ -1,0 +1,176 @@
+"""Writes a snapshot of the run several times a second, for the live page and for Prometheus."""
+
+import contextlib
+import time
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import Final
+
+from quorumquake.checkers.run.coverage import Coverage, Shown
+from quorumquake.checkers.run.write_outages import Layout
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.credentials import without_secrets
+from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.op import NEMESIS, Op
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.time import SECOND, Clock
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.feature import Feature
+from quorumquake.harness.live.faults import RecentFaults
+from quorumquake.harness.live.load import RecentLoad
+from quorumquake.harness.live.servers import RecentServers
+from quorumquake.harness.live.snapshots import remove_snapshot, write_snapshot
+from quorumquake.harness.records.drill.disasters import DISASTER
+from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
+from quorumquake.workloads.parts.registry import traits_of
+
+EVERY_S: Final = 0.2  # of the real clock; the run asks ten times a second
+LONGEST_PAUSE_S: Final = 0.7
+CPU_SHARE: Final = 0.01  # snapshots that would take more of a core come less often
+MOST_FINDINGS: Final = 20
+_MOST_EXITS: Final = 50
+_TEXT: Final = 400  # characters
+
+
+class Live(Feature):
+    """Keeps ``live.json`` fresh. It only reads the run, and none of its errors disturbs the run."""
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.live
+
+    def join(self) -> bool:
+        run = self.run
+        if run.folder is None:
+            return False
+        self._folder = run.folder.path
+        traits = traits_of(run.workload)
+        self._split_keys = sorted(run.workload.split_keys())
+        layout = Layout(traits.keys_to_write, traits.stored_key, self._split_keys)
+        self._load = RecentLoad(layout if self.spec.system_name == "tikv" else None)
+        self._faults = RecentFaults(run.schedule)
+        self._servers = RecentServers(run.cluster, self.settings.live_watch)
+        self.settings.sample_listeners.append(partial(self._guarded, self._servers.add))
+        self._findings: list[Finding] = []
+        self._more_findings = 0
+        self._crashes: set[object] = set()  # those that are counted
+        self._struck: dict[str, str] = {}  # the servers of a disaster; only some of them come back after it
+        self._recorded_until = 0
+        self._due = 0.0
+        self._has_failed = False
+        self._clock: Clock | None = None
+        return True
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        watch = self.settings.live_watch
+        self._keys = self.settings.watched_keys or sorted(set(self.run.workload.keys()))
+        with watch.listening(partial(self._guarded, self._servers.on_change)) if watch else contextlib.nullcontext():
+            yield
+        self._guarded(self._write)  # it shows the healed faults while the cluster is released
+
+    def background_task(self, clock: Clock, origin_ns: int) -> None:
+        self._clock = clock
+
+    def observe(self, op: Op) -> None:
+        self._guarded(self._faults.observe if op.process == NEMESIS else self._load.observe, op)
+
+    def on_anomaly(self, anomaly: Anomaly) -> None:
+        if len(self._findings) >= MOST_FINDINGS:
+            self._more_findings += 1
+        elif self._clock:
+            at = self._clock.now() if anomaly.end_ns is None else anomaly.end_ns
+            text = _public(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+            self._findings.append(Finding(at / SECOND, anomaly.name, text))
+
+    def tick(self, recorded_until: int) -> None:
+        self._recorded_until = recorded_until
+        if self._clock:
+            self._guarded(self._servers.look, self._clock.now())
+        if self._is_due():
+            began = time.thread_time()
+            self._guarded(self._write)
+            self._due = time.monotonic() + min(max((time.thread_time() - began) / CPU_SHARE, EVERY_S), LONGEST_PAUSE_S)
+
+    def _is_due(self) -> bool:
+        return time.monotonic() >= self._due
+
+    def close(self) -> None:
+        remove_snapshot(self._folder)
+
+    def _guarded[*Ts](self, work: Callable[[*Ts], None], *arguments: *Ts) -> None:
+        try:
+            work(*arguments)
+        except Exception as error:  # noqa: BLE001 (no verdict needs a snapshot)
+            if not self._has_failed:
+                self.run.watcher.say(f"warning: the live page may be incomplete or old: {describe(error)[0]}")
+            self._has_failed = True
+
+    def _write(self) -> None:
+        if self._clock:
+            snapshot = self._snapshot(self._clock.now())
+            for amend in self.settings.live_parts:
+                snapshot = amend(snapshot)
+            write_snapshot(self._folder, snapshot)
+
+    def _snapshot(self, now: int) -> Snapshot:
+        run, spec, settings = self.run, self.spec, self.settings
+        load, writes = self._load.window(self._recorded_until)
+        active = run.nemesis.in_force() if run.nemesis else []
+        faults = self._faults.shown(now, active)
+        for fault in faults:
+            if fault.kind == DISASTER:
+                self._struck |= dict.fromkeys(fault.nodes, "killed" if fault.end is None else "")
+        self._judge_exits(now)
+        checked_until = settings.checked_until_ns
+        return Snapshot(
+            written_at=time.time(),
+            title=_public(spec.name or _title(spec, run.workload.name)),
+            run=f"{self._folder.parent.name}/{self._folder.name}",
+            now=now / SECOND,
+            speed=spec.speed if run.cluster.deterministic else 1.0,
+            limit=None if spec.drill or spec.extends else spec.time_limit_s,  # these end when they have seen enough
+            rate=settings.rate.at(now),
+            pd=list(run.cluster.pd_addresses),
+            checked_until=None if checked_until is None else checked_until / SECOND,
+            too_little=self._too_little(now),
+            totals=dict(self._load.totals),
+            nodes=self._servers.nodes(active, settings.exits, self._struck),
+            faults=faults,
+            marks=sorted([*self._servers.marks(now), *self._exit_marks(now)], key=lambda mark: mark.time),
+            load=load,
+            regions=self._servers.regions(writes, self._split_keys, self._keys),
+            more_regions=len(self._split_keys) + 1 - len(writes) if writes else 0,
+            series=self._servers.series(now),
+            findings=list(self._findings),
+            more_findings=self._more_findings,
+        )
+
+    def _judge_exits(self, now: int) -> None:
+        for anomaly in self._faults.anomalies(self.settings.exits, now):
+            if (key := (anomaly.about.node, anomaly.end_ns)) not in self._crashes:
+                self._crashes.add(key)
+                self.on_anomaly(anomaly)
+
+    def _exit_marks(self, now: int) -> list[Mark]:
+        recent = [each for each in self.settings.exits[-_MOST_EXITS:] if each.time >= now - WINDOW_S * SECOND]
+        return [Mark(max(each.time, 0) / SECOND, "exit", _public(each.describe()), each.node) for each in recent]
+
+    def _too_little(self, now: int) -> str:
+        """Return what the checker of coverage would say of the number of operations so far."""
+        if self.spec.operations is not None:  # the author of the scenario decides how many are enough
+            return ""
+        totals = self._load.totals
+        shown = Shown(totals["ok"], 0, sum(totals.values()), totals["info"], [0, self._load.last], overlapped=True)
+        coverage = Coverage(self.run.workload.MINIMUMS.get("main", 0), limit_ns=self.spec.time_limit_ns)
+        verdict = coverage.judge(shown, [fault for fault in self._faults.injected(now) if fault.verified])
+        return "" if verdict.valid is True else verdict.note
+
+
+def _title(spec: RunSpec, workload: str) -> str:
+    cluster = spec.cluster_choice
+    return f"{workload} on {cluster.title.format(cluster.place)}" if cluster.title else workload
+
+
+def _public(text: str) -> str:
+    return printable(without_secrets(text), _TEXT)
