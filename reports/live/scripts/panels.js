@@ -1,0 +1,124 @@
+// The parts of the page that are text: phase, verdict, findings, costs, facts, events and earlier runs.
+
+import { element, part } from "../../timeline/scripts/text.js";
+import { clock, fill, having, lapse, pair } from "./dom.js";
+
+const MOST_FINDINGS = 2;
+const MOST_EVENTS = 30;
+const PHASES = { starting: "Starting", running: "Between two runs", checking: "Checking the history", ended: "Ended" };
+
+/** @param {string} tone @param {string} title @param {...(Node | string)} children */
+export function banner(tone, title, ...children) {
+  return element("section", `banner ${tone}`, element("h2", "", title), ...children);
+}
+
+/** @param {string} address @param {string} text */
+function reportLink(address, text) {
+  return having(element("a", "", text), { href: address, target: "_blank", rel: "noreferrer" });
+}
+
+/** Show what the command does while no run is in progress, or its verdict. @param {Live.View} view @param {boolean} isServed */
+export function showPhase({ phase, step, result, running }, isServed) {
+  if (!result) {
+    const isRunning = phase === "running" && running.length > 0;
+    const tone = phase === "ended" ? "unknown" : "busy";
+    return fill("phase", ...(isRunning ? [] : [banner(tone, PHASES[phase], element("p", "", step))]));
+  }
+  const path = element("code", "", `${result.folder}/report.html`);
+  const report = element("dd", "", ...(isServed ? [reportLink(result.report, "Open the report"), " "] : []), path);
+  const scenario = element("dd", "", element("code", "", result.scenario));
+  const files = element(
+    "dl",
+    "pairs",
+    ...(result.report ? [element("dt", "", "Report"), report] : []),
+    ...(result.scenario ? [element("dt", "", "Scenario"), scenario] : []),
+  );
+  fill("phase", banner(`result ${result.verdict}`, result.headline, files));
+}
+
+/** @param {Live.Snapshot["findings"]} findings */
+export function showFindings(findings) {
+  const lines = findings
+    .slice(0, MOST_FINDINGS)
+    .map(({ time, name, text }) => element("p", "", element("b", "", `${name} at ${clock(time)}: `), text));
+  const title = findings.length > 1 ? `${findings.length} anomalies seen` : "Anomaly seen";
+  fill("findings", ...(lines.length ? [banner("invalid", title, element("div", "", ...lines))] : []));
+}
+
+/** @param {Live.Cost[]} costs @param {boolean} isLab @param {boolean} isOver */
+export function showCosts(costs, isLab, isOver) {
+  part("costs").hidden = !isLab && !costs.length;
+  const names = [...new Set(costs.flatMap(({ figures }) => figures.map(([name]) => name)))];
+  const bodies = costs
+    .toSorted((a, b) => b.start - a.start)
+    .map(({ title, start, figures, is_final, why_unknown }) => {
+      const texts = new Map(figures);
+      const when = element("span", "sub", ` ${clock(start)}`, is_final ? "" : ", so far");
+      const cells = names.map((name) =>
+        having(element("td", "", texts.get(name) ?? "unknown"), { "data-label": name }),
+      );
+      const why = having(element("td", "why", why_unknown), { colspan: names.length + 1 });
+      const row = element("tr", "", element("td", "", title, when), ...cells);
+      return element("tbody", is_final ? "" : "open", row, ...(why_unknown ? [element("tr", "", why)] : []));
+    });
+  const head = element("tr", "", ...["fault", ...names].map((name) => element("th", "", name)));
+  fill("cost-table", ...(names.length ? [element("thead", "", head)] : []), ...bodies);
+  const open = isOver ? "The report has the final figures." : "Figures in italics may still change.";
+  fill("cost-hint", costs.length ? (costs.every(({ is_final }) => is_final) ? "" : open) : "No fault yet.");
+}
+
+/** @param {Live.Snapshot} snapshot @param {Live.View} view */
+export function showFacts({ checked_until, totals, pd, too_little }, { result, takes_orders }) {
+  const checked =
+    checked_until === null ? "only at the end" : `up to ${clock(checked_until)}; the verdict comes at the end`;
+  const [ok, failed, info] = ["ok", "failed", "info"].map((name) => (totals[name] ?? 0).toLocaleString("en"));
+  fill(
+    "facts",
+    ...(result ? [] : [pair("History checked", checked)]),
+    pair("So far", `${ok} succeeded, ${failed} failed, ${info} in doubt`),
+    ...(pd.length && !result ? [pair("PD", pd.join(","), "addresses")] : []),
+    ...(too_little && takes_orders ? [pair("Too little for a verdict", too_little, "too-little")] : []),
+  );
+  fill("too-little", too_little && `If you end the lab now, it gets no verdict: ${too_little}`);
+}
+
+/** @param {Live.Snapshot} snapshot @param {boolean} isOver */
+export function showClock({ now, limit, speed }, isOver) {
+  const pace = speed === null ? ", at full speed" : speed === 1 ? "" : `, ${speed} times as fast as real time`;
+  const left = limit === null || isOver ? "" : `, ends within ${lapse(limit - now)}`;
+  const time = element("b", "", clock(now));
+  fill("clock", isOver ? "last seen at " : "", time, isOver ? "" : left + pace);
+  part("clock").className = limit !== null && !isOver && limit - now < 60 ? "maybe" : "sub";
+}
+
+/** List what the chart shows as marks and bands, with their whole texts. @param {Live.Snapshot} snapshot */
+export function showEvents({ marks, faults, findings }) {
+  const bands = faults.map(({ start, end, state, title }) => {
+    const text = end === null || state === "failed" ? `${title} (${state})` : `${title}, for ${lapse(end - start)}`;
+    return { time: start, kind: "fault", text };
+  });
+  const events = [...marks, ...bands, ...findings.map(({ time, text }) => ({ time, kind: "anomaly", text }))];
+  const rows = events
+    .sort((a, b) => b.time - a.time)
+    .slice(0, MOST_EVENTS)
+    .map(({ time, kind, text }) =>
+      element("tr", "", ...[clock(time), kind, text].map((cell) => element("td", "", cell))),
+    );
+  part("events").hidden = !rows.length;
+  fill("event-rows", ...rows);
+}
+
+/** @param {Live.EndedRun[]} runs @param {boolean} isServed */
+export function showEarlier(runs, isServed) {
+  const rows = runs.map(({ name, folder, verdict, headline, report }) => {
+    const title = element("td", "", report && isServed ? reportLink(report, name) : name);
+    const cells = [
+      title,
+      element("td", `${verdict} toned`, headline),
+      element("td", "", element("code", "sub", folder)),
+    ];
+    return having(element("tr", "", ...cells), { "data-key": folder });
+  });
+  part("earlier").hidden = !rows.length;
+  fill("earlier-rows", ...rows);
+}
