@@ -70,6 +70,7 @@ class Settings:
     lone_key: bytes | None = None  # its region must get no other writes; set when the run begins
     is_timed: bool = False  # a drill times the payments: no feature may burden the servers, or plan a fault
     live_parts: list[Callable[[Snapshot], Snapshot]] = field(default_factory=list)  # each amends the live snapshots
+    has_ordered_faults: bool = False  # the user orders faults during the run, so the check requires no nemesis
     watch: Watch | None = None  # see ``Run.watch``
     live_watch: Watch | None = None  # always fresh, with ``live``; only read it. No step or drill notices its polls
     sample_listeners: list[Callable[[Sample], None]] = field(default_factory=list)  # each gets the servers' series
@@ -131,6 +132,7 @@ class RunState:
     stops: dict[StopMode, str] = field(default_factory=dict)  # the first reason for each way to stop
     attachments: dict[str, list[bytes]] = field(default_factory=dict)
     got_signal: Callable[[], bool] = bool
+    save_scenario: Callable[[RunSpec, Sequence[str]], None] = lambda *_: None
 
 
 @dataclass(frozen=True)
@@ -177,6 +179,10 @@ class Run:
         if self.folder is None:
             return Writer(self._state.attachments.setdefault(record.name, []))
         return record.writer(self.folder)
+
+    def save_scenario(self, spec: RunSpec, comments: Sequence[str]) -> None:
+        """Write ``scenario.toml`` for a run that ``spec`` repeats, unlike its own. Raises EnvironmentFailure."""
+        self._state.save_scenario(spec, comments)
 
     def stop(self, how: StopMode, reason: str) -> None:
         """End the run early. Of several calls with the same ``how``, the first reason counts."""
@@ -334,6 +340,10 @@ class Feature:
 
     def tick(self, recorded_until: int) -> None:
         """Do periodic work, about ten times a second. The history is complete up to ``recorded_until``, in ns."""
+
+    def take_signal(self) -> bool:
+        """Return True to keep a Ctrl-C or SIGTERM from interrupting the run. This hook runs in the signal's handler."""
+        return False
 
     def close(self) -> None:
         """Finish this feature's work after the history was closed, also if the run has failed."""

@@ -62,6 +62,13 @@ class Agenda:
         """Make all stops due."""
         self._stops = sorted((entry._replace(time=0) for entry in self._stops), key=_ORDER)
 
+    def advance_stop(self, fault_id: int, time: int) -> None:
+        """Move the stop of one fault to this time, if it is planned and later."""
+        moved = (
+            each._replace(time=min(each.time, time)) if each.fault_id == fault_id else each for each in self._stops
+        )
+        self._stops = sorted(moved, key=_ORDER)
+
     def drop_starts(self) -> None:
         """Remove all starts."""
         self._starts.clear()

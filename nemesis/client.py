@@ -44,7 +44,7 @@ from quorumquake.nemesis.waits import Waits
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
-ROW_THREADS: Final = 16  # for the injections, repairs and waits of a drill's row that are under way at one time
+ROW_THREADS: Final = 16  # for the injections, repairs and waits of a row or a lab that are under way at one time
 POLL_S: Final = 0.2
 REAL_TIMEOUT_FACTOR: Final = 5.0  # how much longer than in the simulation everything may take on a real cluster
 
@@ -133,7 +133,8 @@ class NemesisClient:
         faults = self._schedule.faults
         lanes = {fault.id if self._keeps_times else fault.kind for fault in faults if not fault.order}
         steps = {fault.order.step for fault in faults if fault.order}  # the rounds of a step never overlap
-        return max(ROW_THREADS if self._schedule.drill else 1, len(lanes) + len(steps)) + len(self._others)
+        is_ordered = self._schedule.drill or self._schedule.of_orders
+        return max(ROW_THREADS if is_ordered else 1, len(lanes) + len(steps)) + len(self._others)
 
     def generator(self) -> ScheduleGenerator:
         """Return a generator of the scheduled faults. Its ``update`` must also receive the clients' operations."""
@@ -189,7 +190,7 @@ class NemesisClient:
     async def _dispatch(self, op: Op) -> Performed:
         left_s = (self._schedule.limit_ns + self._longer_ns - op.time) / SECOND
         if op.f == WAIT_FOR:
-            return await self._wait(op.value["id"], msgspec.convert(op.value, Wait), left_s)
+            return await self.wait(op.value["id"], msgspec.convert(op.value, Wait), left_s)
         if op.f in REQUESTS:
             return [], await perform_replica_step(op.f, op.value, self._faults)
         verb, _, kind = op.f.partition("-")
@@ -201,7 +202,7 @@ class NemesisClient:
             return await self._perform(fault, dict(op.value), asyncio.get_running_loop().time() + left_s)
         raise NotApplicable(f"no such fault: {op.f}")
 
-    async def _wait(self, fault_id: int, wait: Wait, left_s: float) -> Performed:
+    async def wait(self, fault_id: int, wait: Wait, left_s: float) -> Performed:
         """Wait for the state that a fault needs; return the stores that have it, and the evidence."""
         nodes = find_side(wait.on, await self._situation(ActiveFault(fault_id, WAIT_FOR, []))) if wait.on else []
         stores = [node for node in nodes if node in self._topology.stores]
@@ -411,6 +412,10 @@ class NemesisClient:
     async def _situation(self, active: ActiveFault, ends_at: float = math.inf) -> Situation:
         if not self.waits.is_hurried(active.id):
             await self._faults.look()
+        return self.last_situation(active, ends_at)
+
+    def last_situation(self, active: ActiveFault, ends_at: float = math.inf) -> Situation:
+        """Return what a fault would find, with the leaders of the last look at the cluster."""
         return Situation(
             faults=self._faults,
             topology=self._topology,

@@ -15,7 +15,7 @@ from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.steps import in_order
 
-_ORDER_KEYS: Final = {"name", "after", "with", "repeat", "every", "wait_for"}
+ORDER_KEYS: Final = {"name", "after", "with", "repeat", "every", "wait_for"}
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,39}")
 _ROUNDS: Final = whole_number(1, 1000)
 _MOST_REPETITIONS: Final = 10_000  # in a file
@@ -97,7 +97,7 @@ def _read_step(number: int, plan: WrittenPlan, *, has_end: bool) -> list[Planned
     if not isinstance(kind, str) or kind not in FAULTS:
         raise unknown_name("kind", str(kind), FAULTS)
     start = MOMENT.read(plan.pop("at", 0), "at")
-    order = _read_order(number, start, plan) if plan.keys() & _ORDER_KEYS else None
+    order = _read_order(number, start, plan) if plan.keys() & ORDER_KEYS else None
     rounds = _ROUNDS.read(plan.pop("repeat", 1), "repeat")
     is_endless = "for" not in plan and isinstance(FAULTS[kind], LastingFault)
     duration = _ENDLESS if is_endless else MOMENT.read(plan.pop("for", 0), "for")
@@ -118,7 +118,7 @@ def _read_order(number: int, at: int, table: dict[str, Any]) -> Order:
     if "every" in table and "repeat" not in table:
         raise UsageError("every needs repeat, the number of rounds")
     every = MOMENT.read(table.pop("every", 0), "every")
-    wait = _read_wait(table.pop("wait_for")) if "wait_for" in table else None
+    wait = read_wait(table.pop("wait_for")) if "wait_for" in table else None
     return Order(number, name, after, beside, at if after or beside else 0, 1, every, wait)
 
 
@@ -130,7 +130,8 @@ def _name(table: dict[str, Any], key: str) -> str:
     return name
 
 
-def _read_wait(given: Any) -> Wait:
+def read_wait(given: Any) -> Wait:
+    """Read the value of ``wait_for``. Raises UsageError."""
     table = given if isinstance(given, dict) else {"state": given}
     require_names("key", table, ("state", "on", "limit"), "wait_for: ")
     if "state" not in table:

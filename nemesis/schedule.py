@@ -60,13 +60,15 @@ class UpgradePlan(msgspec.Struct, frozen=True):
 class Schedule(msgspec.Struct, frozen=True):
     """The faults of a run, ordered by their starts, and the length of the main phase, within which they end.
 
-    A rolling upgrade is no fault: the options of the run say when it happens. A drill replaces all else.
+    A rolling upgrade is no fault: the options of the run say when it happens. A drill replaces all else. A lab has no
+    faults here, but the topology ``of_orders``, against which it checks those that the user orders.
     """
 
     faults: tuple[PlannedFault, ...]
     limit_ns: float = math.inf
     upgrade: UpgradePlan | None = None
     drill: DrillPlan | None = None
+    of_orders: Topology | None = None
 
     @staticmethod
     def of(faults: Iterable[PlannedFault], limit_ns: float) -> Schedule:

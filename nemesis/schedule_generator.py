@@ -58,6 +58,8 @@ class ScheduleGenerator:
     If ``measured`` is set too, they are a row of a drill. Each has one attempt, and its length counts from the moment
     when it is in force; an outage has no calm. The first failure ends all of them, and ``failure`` says why.
 
+    Faults that come by ``add`` have one attempt, and are undone at once if that fails.
+
     Set ``awaits_clients`` to False if the operations of the clients say nothing about the cluster's recovery.
 
     Times count from the first call of ``next``. No fault starts while ``held`` is set. With ``skips_held``, those
@@ -90,6 +92,7 @@ class ScheduleGenerator:
         self._outages: dict[int, int] = {}  # when each is due
         self._steps = Steps(schedule.faults)
         self._failed: set[int] = set()
+        self._added: dict[int, int] = {}  # by ``add``, each with its earliest stop
         self._plan(self._steps.free)
         self._attempts: Counter[tuple[str, object]] = Counter()  # that have failed, by the key of the operation
         self._verified: set[str] = set()  # the kinds of which a fault was verified
@@ -111,6 +114,16 @@ class ScheduleGenerator:
                 self._outages[fault.id] = fault.start - self._turn.calm_ns
             op = fault.wait_op() if fault.wait else fault.start_op()
             self._agenda.add(self._outages.get(fault.id, fault.start), op)
+
+    def add(self, fault: PlannedFault) -> None:
+        """Add a completed fault with a new id. If its start is in the future, it runs as if it had been written."""
+        self._added[fault.id] = 0
+        self._plan([fault])
+
+    def shorten(self, fault: PlannedFault) -> None:
+        """Replace an added fault by one with a shorter duration."""
+        self._faults[fault.id] = fault
+        self._agenda.advance_stop(fault.id, max(fault.stop, self._added[fault.id]))
 
     def _reach(self, fault: PlannedFault, moment: Moment, now: int) -> None:
         if fault.id not in self._failed:
@@ -314,6 +327,8 @@ class ScheduleGenerator:
             return
         if why := why_failed(done):
             self._fail(fault, why)
+        if fault.id in self._added:
+            self._added[fault.id] = done.time + SHORTEST_NS
         if fault.duration:
             self._agenda.add(self._stop_of(fault, began, done), fault.stop_op(), stop=True)
         self._reach(fault, "in force" if fault.duration else "ended", done.time)
@@ -353,6 +368,8 @@ class ScheduleGenerator:
         now = done.time
         if fault.id in self._outages or self._measured:
             return now if done.error or self.failure else now + fault.duration
+        if fault.id in self._added and fault.id in self._failed:
+            return now
         if done.error:
             return max(fault.stop, now)
         is_moved = self._keeps_times and began - fault.start > SECOND
@@ -367,7 +384,7 @@ class ScheduleGenerator:
     def _may_retry(self, fault: PlannedFault, when: int) -> bool:
         attempts = self._count_failure(fault.start_op())
         kind = FAULTS[fault.kind]
-        if self._measured or not kind.tried_again or attempts == kind.most_attempts:
+        if self._measured or fault.id in self._added or not kind.tried_again or attempts == kind.most_attempts:
             return False
         if self._keeps_times and fault.duration and fault.id not in self._outages:
             return when < fault.stop

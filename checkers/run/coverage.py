@@ -100,6 +100,7 @@ class Coverage:
         counts_modes: bool = False,
         optional: Collection[str] = (),
         named: Collection[str] | None = None,
+        only_tried: bool = False,
     ) -> None:
         """Set the minimum.
 
@@ -114,12 +115,14 @@ class Coverage:
             optional: those of ``faults`` that the user did not ask for; the verdict does not depend on them.
             named: the names that the user gave in ``--nemesis``. If given, they decide instead of ``optional``, and
                 a few unverified faults leave the run valid.
+            only_tried: ignore those of ``faults`` that the history lacks.
         """
         self._main = main
         self._final = final
         self._faults = faults or {}
         self._optional = optional
         self._named = named
+        self._only_tried = only_tried
         self._modes = modes
         self._counts_modes = counts_modes or bool(modes)
         self._limit_ns = limit_ns
@@ -162,7 +165,9 @@ class Coverage:
         length_ns -= _excused_ns(injected)
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
-        proofs = FaultProofs(injected, self._faults, self._optional, self._named)
+        tried = {fault.kind for fault in injected}
+        faults = {name: kinds for name, kinds in self._faults.items() if not self._only_tried or tried & {*kinds}}
+        proofs = FaultProofs(injected, faults, self._optional, self._named)
         reasons = []
         if main < least_main:
             reasons.append(f"{main} {TOO_FEW_IN_MAIN}, at least {least_main} required")

@@ -91,7 +91,8 @@ class Check:
         for name in self._faults.nemesis:
             if name not in NEMESES:
                 raise unknown_name("nemesis", name, NEMESES)
-        faults = {name: NEMESES[name].kinds for name in self._faults.nemesis}
+        are_ordered = settings.has_ordered_faults
+        faults = {name: NEMESES[name].kinds for name in (*(NEMESES if are_ordered else ()), *self._faults.nemesis)}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
             return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.named)
         return Coverage(
@@ -102,7 +103,8 @@ class Check:
             overlap=system_of(spec).overlapping if spec.needs_overlap else "",
             counts_modes=settings.counts_modes,
             optional=self._faults.added,
-            named=self._faults.named,
+            named=() if are_ordered else self._faults.named,
+            only_tried=are_ordered,
         )
 
     def history(

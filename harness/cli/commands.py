@@ -58,7 +58,14 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.credentials import with_typed_credentials
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import Finished
-from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
+from quorumquake.harness.run.scenario import (
+    Recorded,
+    Scenario,
+    read_scenario,
+    scenario_of,
+    spec_to_repeat,
+    write_scenario,
+)
 from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, shared_options
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.stored.spec import spec_content
@@ -296,7 +303,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
     Raises:
         UsageError: an option has no effect on the cluster of the run, or a file is wrong.
     """
-    spec = with_typed_credentials(read_spec(folder), typed)
+    spec = with_typed_credentials(spec_to_repeat(folder), typed)
     for name, option in (CERTIFICATES | CLIENT).items():
         if name in typed and not option.applies(spec.cluster_choice):
             raise UsageError(f"--{name} is for a run with {option.needs}")
@@ -340,7 +347,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         raise UsageError(
             f"{target} is a search, which shrinks its programs itself: use `{report}`, or name the folder of one run"
         )
-    spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
+    spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else spec_to_repeat(RunFolder.open(target))
     spec = with_typed_credentials(spec, typed)
     if not spec.simulated:
         if target.suffix == ".toml":

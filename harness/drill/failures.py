@@ -39,7 +39,7 @@ STOP_WRITES: Final = ("disk-stall", "disk-full")
 _SILENCING: Final = ("kill", "stop", "pause", "partition", ZoneLoss.kind, *STOP_WRITES)
 _ONLY_BY_NAME: Final = ("graceful-restart",)  # older drills lack it, so a comparison with one would be unknown
 # A drill skips the setup of these kinds' nemeses: only other kinds need it, and it would change the servers.
-_WITHOUT_SETUP: Final = (RollingRestart.kind, "clock-skew", *OUTAGE_KINDS)
+WITHOUT_SETUP: Final = (RollingRestart.kind, "clock-skew", *OUTAGE_KINDS)
 _BASELINE_S: Final = (10, 30)  # the shortest, for a short --failure-time, and the usual one
 # These only serve to estimate the length of a drill.
 _RECOVERY_S: Final = 20
@@ -79,7 +79,7 @@ def plain_kind(kind: str) -> str:
 def needs_of_rows(rows: Sequence[WrittenRow]) -> ServerNeeds:
     """Return what the cluster must get for these rows. Disks are optional: a row says if it lacks them."""
     faults = [fault for row in rows for fault in row.faults]
-    nemeses = names_of(fault.kind for fault in faults if fault.kind not in _WITHOUT_SETUP)
+    nemeses = names_of(fault.kind for fault in faults if fault.kind not in WITHOUT_SETUP)
     return ServerNeeds(
         setups=(Setup.DISKS,) if any(kind_row(fault.kind).disk for fault in faults) else (),
         nemeses=tuple(name for name in nemeses if nemesis_row(name).setup),

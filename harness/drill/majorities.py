@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import CLIENTS, SILENCE
-from quorumquake.cluster.api.drill import PD_GROUP, Watch
+from quorumquake.cluster.api.drill import PD_GROUP, SeenRegion, Watch
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
@@ -73,7 +73,7 @@ class Majorities:
                         self._returned[node] = catch_up
                         group.create_task(self._until_whole(catch_up))
                 effects = [effect for fault in faults for effect in fault.effects]
-                stopped = {node for fault in faults if _stops_writes(fault) for node in fault.targets}
+                stopped = without_writes(faults)
                 of_sites = self._why_no_second_site(effects, stopped, now)
                 why = self._why_no_majority(effects, stopped) or self._why_unreachable(effects, stopped) or of_sites
                 if why:
@@ -88,8 +88,7 @@ class Majorities:
             await self._clock.sleep_until(self._clock.now() + _CATCH_UP_NS)
 
     def _why_no_majority(self, effects: Sequence[Effect], stopped: set[str]) -> str:
-        groups = {PD_GROUP: self._members} | {region.id: region.voters for region in self._watch.regions}
-        for group, voters in groups.items():
+        for group, voters in raft_groups(self._members, self._watch.regions).items():
             lagging = [node for node in voters if self._lags(group, node)]
             if voters and not has_majority(voters, effects, {*stopped, *lagging}):
                 why = "left PD no majority" if group == PD_GROUP else f"left region {group} no majority"
@@ -130,6 +129,16 @@ class Majorities:
             and 2 * sum(has_majority((leader, voter), effects, stopped) for voter in voters) > len(voters)
         }
         return f"cut the clients off from {listed(sorted(leaders))}" if leaders else ""
+
+
+def raft_groups(members: Sequence[str], regions: Sequence[SeenRegion]) -> dict[int, Sequence[str]]:
+    """Return the voters of PD and of each region."""
+    return {PD_GROUP: members} | {region.id: region.voters for region in regions}
+
+
+def without_writes(faults: Sequence[ActiveFault]) -> set[str]:
+    """Return the nodes that still run under these faults, but cannot vote."""
+    return {node for fault in faults if _stops_writes(fault) for node in fault.targets}
 
 
 def _stops_writes(fault: ActiveFault) -> bool:

@@ -17,6 +17,7 @@ _NAMES: Final = (
     "upgrade.feature:Upgrade",  # before the others, because it replaces the main phase
     "storm.feature:StormRanges",  # likewise
     "drill.feature:Drill",  # likewise
+    "lab.feature:Lab",  # before the others, so that its faults stand where those of its scenario will
     "leaks.feature:LeakWatch",  # before the features that hold something in a store, so that it ends after them
     "features.extension:Extension",
     "features.resources:WindDown",  # after the features that prolong the main phase, so that it ends them too

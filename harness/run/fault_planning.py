@@ -141,17 +141,20 @@ def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology)
     return tuple(notes)
 
 
-def limit_to_hosts(options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:
+def limit_to_hosts(
+    options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace, later: Sequence[str] = ()
+) -> Schedule:
     """Return the schedule restricted to the faults that the user's hosts file allows.
 
     A scenario's faults are validated instead. Also pass to ``hosts`` the capabilities and the key range that the faults
-    need.
+    need, and those of the kinds that the user may order ``later``.
     """
     if options.faults is None:
         schedule = narrow(schedule, hosts.hosts_file, options.interval_ns)
     else:
         require_allowed(schedule, hosts.hosts_file)
-    needs = {need for fault in schedule.faults for need in FAULTS[fault.kind].needs}
+    kinds = {*later, *(fault.kind for fault in schedule.faults)}
+    needs = {need for kind in kinds for need in FAULTS[kind].needs}
     hosts.expect(needs, (keys.start, keys.end) if options.uses_library else (b"", b""))
     return schedule
 

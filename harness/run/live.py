@@ -19,6 +19,7 @@ from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.cluster.tikv.releases import require_modes
 from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
@@ -33,6 +34,7 @@ from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
 from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.run.phases import all_phases
 from quorumquake.harness.run.plan import Plan
+from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.run.tasks import during_run, unless_stopped, warn_of_lost_errors
 from quorumquake.harness.system.signals import StopRequest
@@ -57,6 +59,7 @@ class LiveRun:
         features: those that take part in it.
         warnings: sentences for the results.
         attachments: see ``Run.writer``.
+        scenario: see ``Run.save_scenario``.
     """
 
     def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:
@@ -72,14 +75,17 @@ class LiveRun:
         self._failure_in_cluster = facilities_of(cluster).failure
         self.interrupted = False
         self.failure: Exception | None = None
-        self._stop = StopRequest(patient=not cluster.deterministic)
+        self.scenario: Scenario | None = None
+        self._stop = StopRequest(
+            patient=not cluster.deterministic, is_taken=lambda: any(each.take_signal() for each in self.features)
+        )
         features = features_of(spec)
         self._wrappers = features.having(Feature.wrap_store)
         self._pool = None
         if cluster.pd_addresses or facilities_of(cluster).recipe:  # a client can hang, crash or be killed
             assert folder is not None
             self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
-        self._state = RunState(got_signal=lambda: self._stop.requested)
+        self._state = RunState(got_signal=lambda: self._stop.requested, save_scenario=self._save_scenario)
         self.warnings = self._state.warnings
         self.attachments = self._state.attachments
         self._run = Run(features, cluster, workload, plan.schedule, folder, watcher, self._pool, self._state)
@@ -89,7 +95,8 @@ class LiveRun:
         self._sequenced_until = 0  # with client processes, the history is complete until this time
         self.recorder = self._open_recorder(plan)
         nemesis_ops = {name: perform for each in self.features for name, perform in each.nemesis_ops().items()}
-        if plan.selection.kinds or plan.schedule.drill or nemesis_ops or isinstance(workload, Inspects):
+        has_faults = plan.selection.kinds or plan.schedule.drill or spec.keeps_times
+        if has_faults or nemesis_ops or isinstance(workload, Inspects):
             self._state.nemesis = NemesisClient(
                 cluster,
                 plan.schedule,
@@ -289,6 +296,11 @@ class LiveRun:
         if self._pool is None:
             return contextlib.nullcontext(self.recorder.record)
         return sequenced(self.recorder, self._pool.complete_until, self._on_sequenced)
+
+    def _save_scenario(self, spec: RunSpec, comments: Sequence[str]) -> None:
+        self.scenario = Scenario(spec, comments=tuple(comments))
+        if self._folder is not None:
+            write_scenario(self._folder.scenario, self.scenario)
 
     def _on_sequenced(self, until_ns: int) -> None:
         self._sequenced_until = until_ns

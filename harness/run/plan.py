@@ -117,7 +117,8 @@ def plan_run(spec: RunSpec) -> Plan:
     prepare_cluster(schedule, cluster)
     notes = notes_on_faults(spec, schedule, topology)
     if hosts := facilities_of(cluster).hosts:
-        schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
+        later = selection.kinds if features.settings.has_ordered_faults else ()
+        schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id), later)
     for feature in features.each:
         feature.meet_cluster(cluster)
         schedule = feature.wrap_schedule(schedule, topology)

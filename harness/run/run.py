@@ -29,7 +29,7 @@ from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announ
 from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
-from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.harness.run.scenario import Recorded, Scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.nemesis.journal_healing import stopped_by
@@ -88,7 +88,8 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
         held.save_evidence(live.features, results, history)
     results.warnings += live.warnings
 
-    _report(plan, folder, results, history, [live.failure, held.failure, faults_left(plan.spec, folder)])
+    failures = [live.failure, held.failure, faults_left(plan.spec, folder)]
+    _report(plan, folder, results, history, failures, scenario=live.scenario)
     got_signal = live.got_signal or held.is_interrupted
     return Finished(folder, results, history, ExitCode(results.exit_code), results.failure, got_signal)
 
@@ -100,7 +101,13 @@ def _write_beginning(plan: Plan, folder: RunFolder) -> None:
 
 
 def _report(
-    plan: Plan, folder: RunFolder, results: Results, history: History, failures: Sequence[Exception | None]
+    plan: Plan,
+    folder: RunFolder,
+    results: Results,
+    history: History,
+    failures: Sequence[Exception | None],
+    *,
+    scenario: Scenario | None,
 ) -> None:
     """Write the results and the report, with the first of the failures. If that fails, the results say so."""
     spec = plan.spec
@@ -111,7 +118,9 @@ def _report(
     try:
         write_spec(folder, spec, plan.cluster, plan.trace_seed)  # again: the cluster can describe more of itself now
         folder.write_json(folder.results, results)
-        if spec.faults is not None:
+        if scenario:
+            write_scenario(folder.scenario, msgspec.structs.replace(scenario, recorded=Recorded.of(results)))
+        elif spec.faults is not None:
             write_scenario(folder.scenario, scenario_of(spec, plan.schedule, results))
         with no_garbage_collection():  # it would spend 0.3 s on the objects of pandas and matplotlib
             write_report(folder, history)

@@ -14,6 +14,8 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.cluster.api import Locks, ReadFrom
+from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
 from quorumquake.harness.config.options import LABELS, RUN, SERVERS, RunSpec
@@ -24,10 +26,11 @@ from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.input_limits import TOML_SIZE, open_regular, read_bytes
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
+from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
-from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.scenario_rates import rate_tables, with_rates
@@ -74,6 +77,7 @@ _KEYS: Final = (
 )
 _USUAL_WORKLOAD: Final = "payments"  # that of a drill
 _LONGEST_TEXT: Final = 200
+_LONGEST_COMMENT: Final = 1000
 
 
 class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -89,6 +93,12 @@ class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     history: str = ""
     anomalies: tuple[str, ...] = ()
 
+    @staticmethod
+    def of(results: Results) -> Recorded:
+        """Return what a scenario says of the run with these results."""
+        names = {*results.anomaly_names(), *(anomaly.name for anomaly in results.accepted())}
+        return Recorded(own_version(), results.history_sha256, tuple(sorted(names)))
+
 
 class Scenario(msgspec.Struct, frozen=True):
     """A run that a file describes; ``plan_run(scenario.spec)`` plans it.
@@ -98,6 +108,7 @@ class Scenario(msgspec.Struct, frozen=True):
         title: the words of its row in a drill.
         scaled: whether a drill adapts the length of each fault to the cluster's timers.
         written: the options that the file itself gives, and its ``workload`` if it has one.
+        comments: the lines at the end of a file that is written.
     """
 
     spec: RunSpec
@@ -106,15 +117,22 @@ class Scenario(msgspec.Struct, frozen=True):
     title: str = ""
     scaled: bool = False
     written: Mapping[str, Any] = {}
+    comments: tuple[str, ...] = ()
 
 
 def scenario_of(spec: RunSpec, schedule: Schedule, results: Results | None = None) -> Scenario:
     """Return the scenario that repeats a run, with its faults written out."""
-    recorded = None
-    if results is not None:
-        names = {*results.anomaly_names(), *(anomaly.name for anomaly in results.accepted())}
-        recorded = Recorded(own_version(), results.history_sha256, tuple(sorted(names)))
-    return Scenario(dataclasses.replace(spec, faults=schedule.faults), recorded)
+    return Scenario(dataclasses.replace(spec, faults=schedule.faults), results and Recorded.of(results))
+
+
+def spec_to_repeat(folder: RunFolder) -> RunSpec:
+    """Return the spec of a stored run. That of a lab gets the steps of its scenario. Raises UsageError."""
+    spec = read_spec(folder)
+    if not spec.lab:
+        return spec
+    saved = read_scenario(folder.scenario, {}).spec
+    steps = {"faults": saved.faults, "rates": saved.rates, "time_limit_s": saved.time_limit_s}
+    return dataclasses.replace(spec, lab=False, speed=None, max_rate=None, **steps, **FaultChoice.of(saved)._asdict())
 
 
 # Writing.
@@ -155,6 +173,7 @@ def scenario_text(scenario: Scenario) -> str:
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
     lines += ["", _list("faults", fault_tables(spec.faults or ()))]
+    lines += [f"# {printable(comment, _LONGEST_COMMENT)}" for comment in scenario.comments]
     return "\n".join(lines) + "\n"
 
 
@@ -250,7 +269,7 @@ def _keeps_times(content: Mapping[str, Any], path: Path, faults: Sequence[Planne
     waits = FLAG.read(content.get("waits", is_saved), f"{path}: waits")
     if waits and ordered:
         raise ordered.refusal("steps with a name or an order keep their times: omit `waits = true`")
-    return bool(faults) and not waits
+    return (bool(faults) or "waits" in content) and not waits
 
 
 def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:

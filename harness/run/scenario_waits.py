@@ -20,9 +20,9 @@ HEADER: Final = "# Repeat this run: quorumquake run --scenario FILE"
 
 def waits_lines(options: RunOptions, *, is_recorded: bool) -> list[str]:
     """Return the key ``waits`` if a saved file needs it, and otherwise a comment on it."""
-    if not options.faults:
+    if not options.faults and not options.keeps_times:
         return []
-    if options.keeps_times or not (is_recorded or any(map(has_random_start, options.faults))):
+    if options.keeps_times or not (is_recorded or any(map(has_random_start, options.faults or ()))):
         return [f"waits = {toml_value(not options.keeps_times)}"]
     return ["# As in that run, a fault may wait for the cluster to recover. To keep the times, add: waits = false"]
 

@@ -20,11 +20,13 @@ class StopRequest:
 
     Args:
         patient: further signals change nothing, because faults and servers must be removed.
+        is_taken: is asked at each signal. If it returns True, it has dealt with the signal.
     """
 
     requested = False
 
-    def __init__(self, *, patient: bool) -> None:
+    def __init__(self, *, patient: bool, is_taken: Callable[[], bool] = bool) -> None:
+        self._is_taken = is_taken
         self._patient = patient
 
     @contextlib.contextmanager
@@ -39,6 +41,8 @@ class StopRequest:
 
     def _request(self, number: int, frame: FrameType | None) -> None:
         del number, frame
+        if self._is_taken():
+            return
         if self.requested and not self._patient:
             raise KeyboardInterrupt
         self.requested = True

@@ -1,0 +1,215 @@
+"""Takes the orders of a lab from its desk, answers each of them, and decides when the main phase ends."""
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
+from quorumquake.harness.core.generators import Modified, NextOp, any_of, later
+from quorumquake.harness.core.interfaces import PENDING, Context, Generator
+from quorumquake.harness.core.op import WAITED, Op
+from quorumquake.harness.core.planned import STATES, Wait
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.feature import Run
+from quorumquake.harness.lab.desk import Desk
+from quorumquake.harness.lab.experiment import Experiment, Step, sentence
+from quorumquake.harness.lab.guards import Guards
+from quorumquake.harness.records import lab
+from quorumquake.harness.records.lab import Answer, LabEntry, LabOrder, Menu, Note, Rate
+from quorumquake.nemesis.client import ROW_THREADS
+from quorumquake.nemesis.situation import NotApplicable
+from quorumquake.nemesis.steps import REST_NS
+
+LONGEST_NOTE: Final = 500  # characters
+MOST_ENTRIES: Final = 1000  # of the notes, the changes of the rate and the keys that stay in memory
+_POLL_NS: Final = 50 * MILLISECOND
+_PATIENCE_NS: Final = 60 * SECOND  # for the repairs at the end; then the usual healing takes over
+
+
+class Clerk:
+    """The generator of a lab's main phase.
+
+    It takes orders only when it is asked for an operation, and gives each the next millisecond. So the interpreter
+    sees a fault at the same time as in the scenario, and the simulation has the same history.
+
+    Attributes:
+        origin: when the main phase began, on the history's clock. The other times count from then.
+        now: the time of the last call.
+        end: when the main phase ends at the latest.
+        must_end: set it to end the lab as ``End`` does.
+        entries: the latest notes and changes of the rate.
+    """
+
+    def __init__(
+        self, run: Run, desk: Desk, guards: Guards, main: Generator, record: Callable[[LabEntry], None]
+    ) -> None:
+        assert run.nemesis is not None
+        self._run = run
+        self._nemesis = run.nemesis
+        self._desk = desk
+        self._guards = guards
+        self._record = record
+        self._most_rate = run.features.spec.max_rate or 0.0
+        self.experiment = Experiment(run.nemesis, run.warn)
+        faults = self.experiment.generator
+        self._inner = any_of(main, Modified(faults, lambda ctx: faults.next(ctx) or PENDING))
+        self.origin = self.now = 0
+        self.end = run.features.spec.time_limit_ns
+        self._last_stop = self.end - min(REST_NS, self.end // 4)
+        self.must_end = self.has_begun = False
+        self._ending_since: int | None = None
+        self.entries = deque[LabEntry](maxlen=MOST_ENTRIES)
+        self._answers: dict[str, Future[Answer]] = {}
+        self._waits: dict[asyncio.Task[None], Future[Answer]] = {}
+
+    @property
+    def is_open(self) -> bool:
+        """Whether it takes orders."""
+        return self._desk.is_open
+
+    def next(self, ctx: Context) -> NextOp:
+        """Take the orders, and return the next operation of the load or of a fault."""
+        if not self.has_begun:
+            self._begin(ctx.time)
+        self.now = ctx.time - self.origin
+        for order, answer in self._desk.take():
+            self._take(order, answer)
+        if self.must_end:
+            self._wind_up()
+        if self.now >= self.end:
+            return None
+        answer = self._inner.next(ctx)
+        again = min(ctx.time + _POLL_NS, self.origin + self.end)
+        return answer if answer is None or (isinstance(answer, Op) and answer.time <= again) else later(ctx, again)
+
+    def update(self, op: Op) -> None:
+        """Pass an entry of the history on."""
+        self._inner.update(op)
+        self.experiment.observe(op, op.time - self.origin)
+
+    def close(self) -> None:
+        """Refuse further orders, and answer all open ones."""
+        self._stop_taking()
+        self.experiment.give_up()
+
+    def _begin(self, now: int) -> None:
+        self.has_begun, self.origin = True, now
+        self._record(Rate(now, self._run.features.settings.rate.current or 0.0))
+        states = list(STATES) if facilities_of(self._run.cluster).lookout else []
+        self._desk.menu = Menu(list(self._guards.forms.values()), self._most_rate, states)
+
+    @property
+    def _soon(self) -> int:
+        return (self.now // MILLISECOND + 1) * MILLISECOND
+
+    def _take(self, order: LabOrder, answer: Future[Answer]) -> None:
+        if first := self._answers.get(order.key):
+            first.add_done_callback(lambda done: answer.set_result(done.result()))
+            return
+        try:
+            self._carry_out(order, answer)
+        except QuorumquakeError as error:
+            answer.set_result(sentence("refused", str(error)))
+        except Exception as error:  # noqa: BLE001 (no order may end the lab)
+            answer.set_result(sentence("refused", f"The lab cannot read this order: {describe(error)[0]}"))
+        if order.key and not (answer.done() and answer.result().outcome == "confirm"):
+            self._answers[order.key] = answer
+            if len(self._answers) > MOST_ENTRIES:
+                del self._answers[next(iter(self._answers))]
+
+    def _carry_out(self, order: LabOrder, answer: Future[Answer]) -> None:
+        match order:
+            case _ if self.must_end:
+                raise UsageError("The lab has ended")
+            case lab.Inject():
+                self._inject(order, answer)
+            case lab.Heal():
+                self.experiment.heal(order.id, self._soon, answer)
+            case lab.SetRate():
+                answer.set_result(self._set_rate(order.rate))
+            case lab.WriteNote():
+                answer.set_result(self._write_note(order.text))
+            case lab.WaitFor():
+                self._begin_wait(self._guards.read_wait(order.wait), answer)
+            case lab.End():
+                self.must_end = True
+                answer.set_result(Answer("done", "The lab heals all faults, and then checks the history."))
+
+    def _inject(self, order: lab.Inject, answer: Future[Answer]) -> None:
+        guards, others = self._guards, self.experiment.under_way()
+        fault = replace(guards.read_fault(order.fault, self._soon, self._last_stop), id=self.experiment.next_id)
+        seen = guards.preview(fault, others)
+        if lost := guards.lost_majorities(seen, others):
+            if not self._run.features.spec.cluster_choice.owned:
+                raise UsageError(f"this would leave {lost} without a majority, which no order may do to your cluster")
+            if not order.confirmed:
+                answer.set_result(Answer("confirm", f"This leaves {lost} without a majority. Go on?"))
+                return
+        self.experiment.inject(Step(fault, seen, answer, has_end=fault.stop < self._last_stop))
+
+    def _set_rate(self, rate: float) -> Answer:
+        if not 1 <= rate <= self._most_rate:
+            raise UsageError(f"the rate must be from 1 to {self._most_rate:g}, which --max-rate sets, not {rate:g}")
+        load = self._run.features.settings.rate
+        if rate != load.current:
+            at = max([self.origin + self._soon, *(change.at + MILLISECOND for change in load.changes[-1:])])
+            load.change(at, rate)
+            self._add(Rate(at, rate))
+        return Answer("done", f"The rate is {rate:g} a second.")
+
+    def _write_note(self, text: str) -> Answer:
+        text = " ".join(text.split())
+        if not 0 < len(text) <= LONGEST_NOTE:
+            raise UsageError(f"a note must have 1 to {LONGEST_NOTE} characters, not {len(text)}")
+        self._add(Note(self.origin + self.now, text if text.isprintable() else printable(text, LONGEST_NOTE)))
+        self.experiment.comment(self.now, text)
+        return Answer("done", "The note is on the timeline.")
+
+    def _add(self, entry: LabEntry) -> None:
+        self._record(entry)
+        self.entries.append(entry)
+
+    def _begin_wait(self, wait: Wait, answer: Future[Answer]) -> None:
+        if len(self._waits) >= ROW_THREADS:
+            raise UsageError(f"a lab has at most {ROW_THREADS} waits at a time")
+        task = asyncio.create_task(self._wait(wait, answer))
+        self._waits[task] = answer
+        task.add_done_callback(self._waits.pop)
+
+    async def _wait(self, wait: Wait, answer: Future[Answer]) -> None:
+        """Wait outside the history: the scenario keeps the time of the next order instead."""
+        try:
+            _, evidence = await self._nemesis.wait(0, wait, math.inf)
+        except Exception as error:  # noqa: BLE001 (no order may end the lab)
+            reason = str(error) if isinstance(error, NotApplicable) else describe(error)[0]
+            answer.set_result(sentence("failed", f"The wait has failed: {reason}"))
+        else:
+            self.experiment.comment(self.now, f"waited {evidence.measured[WAITED]}")
+            answer.set_result(sentence("done", f"Waited {evidence.measured[WAITED]}"))
+
+    def _stop_taking(self) -> None:
+        self._desk.close()
+        for task, answer in self._waits.items():
+            if not answer.done():
+                answer.set_result(Answer("failed", "The lab has ended before the state came."))
+            if not task.get_loop().is_closed():
+                task.cancel()
+
+    def _wind_up(self) -> None:
+        """Heal all faults. When they are undone, let the load go on until the cluster has had time to recover."""
+        experiment = self.experiment
+        if self._ending_since is None:
+            self._ending_since = self.now
+            self._stop_taking()
+            experiment.heal(None, self._soon, Future())
+            self._run.watcher.say("ending the lab")
+        if not experiment.steps or self.now > self._ending_since + _PATIENCE_NS:
+            rested = 0 if experiment.calm_since is None else experiment.calm_since + REST_NS
+            self.end = min(self.end, math.ceil(max(self.now + 2 * _POLL_NS, rested) / SECOND) * SECOND)
