@@ -117,7 +117,8 @@ class Site:
 
     async def _current_view(self) -> View:
         view = await asyncio.to_thread(self._board.view)  # it reads files, which an order must not wait for
-        return msgspec.structs.replace(view, takes_orders=bool(self._orders and self._orders.is_open))
+        orders = self._orders
+        return msgspec.structs.replace(view, is_lab=orders is not None, takes_orders=bool(orders and orders.is_open))
 
     async def _menu(self, _: Request) -> Response:
         if self._orders is None:

@@ -194,6 +194,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         result: the verdict of a lab or a single run, once ``phase`` is ``ended``.
         earlier: the latest runs of the folder, the newest first.
         exit_code: that of the command, once ``phase`` is ``ended``.
+        is_lab: True in all phases of a lab.
     """
 
     served_at: float
@@ -204,3 +205,4 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     result: EndedRun | None = None
     earlier: list[EndedRun] = []
     exit_code: int | None = None
+    is_lab: bool = False

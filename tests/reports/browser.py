@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from playwright.sync_api import Browser, Page, sync_playwright
+from playwright.sync_api import Browser, ConsoleMessage, Page, Request, sync_playwright
 
 PATIENCE_MS = 120_000  # for each condition, on a busy machine
 _WATCH_POLICY = "addEventListener('securitypolicyviolation', event => console.error(event.violatedDirective))"
@@ -21,17 +21,31 @@ def launch(chromium: str) -> Iterator[Browser]:
 
 @contextlib.contextmanager
 def visit(browser: Browser, address: Path | str, **device: Any) -> Iterator[Page]:
-    """Open a file in a window of its own; ``device`` has options of Playwright, such as ``viewport``."""
+    """Open a file in a window of its own; ``device`` has options of Playwright, such as ``viewport``.
+
+    A served page may ask its own server, and such a request may fail.
+    """
     address = address.as_uri() if isinstance(address, Path) else address
+    own, is_served = address.split("#")[0], address.startswith("http:")
     problems: list[str] = []
-    with browser.new_context(**{"viewport": {"width": 1200, "height": 900}, "offline": True, **device}) as context:
+
+    def on_console(message: ConsoleMessage) -> None:
+        if message.type == "error" and not (is_served and message.text.startswith("Failed to load resource")):
+            problems.append(message.text)
+
+    def on_request(sent: Request) -> None:
+        if not (sent.url.startswith(own) if is_served else sent.url.split("#")[0] == own):
+            problems.append(sent.url)
+
+    device = {"viewport": {"width": 1200, "height": 900}, "offline": not is_served, **device}
+    with browser.new_context(**device) as context:
         context.set_default_timeout(PATIENCE_MS)
         context.add_init_script(_WATCH_POLICY)
         page = context.new_page()
-        page.on("console", lambda message: message.type == "error" and problems.append(message.text))
+        page.on("console", on_console)
         page.on("pageerror", lambda error: problems.append(str(error)))
         page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
-        page.on("request", lambda sent: sent.url.split("#")[0] == address.split("#")[0] or problems.append(sent.url))
+        page.on("request", on_request)
         try:
             page.goto(address)
             yield page

@@ -14,7 +14,10 @@ class Members(NamedTuple):
 
 BEDS = {
     "chromium": Members(
-        paths=tuple(f"tests/reports/{page}/test_in_chromium.py" for page in ("drill", "run", "timeline"))
+        paths=(
+            *(f"tests/reports/{page}/test_in_chromium.py" for page in ("drill", "live", "run", "timeline")),
+            "tests/reports/live/test_lab_in_chromium.py",
+        )
     ),
     "compose": Members(paths=("tests/servers/hosts/test_in_compose.py",)),
     "dask": Members(),

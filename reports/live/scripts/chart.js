@@ -22,9 +22,11 @@ export function measureOf({ measure, unit }) {
 
 /** Return each value until the next one. It ends early before a gap. @param {[number, number][]} points @param {number} now @returns {Level[]} */
 function levelsOf(points, now) {
+  const steps = points.slice(1).map(([time], place) => time - points[place][0]);
+  const usual = steps.sort((a, b) => a - b)[steps.length >> 1] ?? 0; // a large cluster sends fewer points
   return points.map(([time, value], place) => {
     const next = points[place + 1]?.[0] ?? now;
-    return [time, next - time > OLD_MEASURE_S ? time + 1 : next, value];
+    return [time, next - time > Math.max(OLD_MEASURE_S, 2.5 * usual) ? time + Math.max(usual, 1) : next, value];
   });
 }
 
@@ -184,7 +186,7 @@ export class LiveChart {
 
   /** @param {number} height */
   #drawRegions(height) {
-    const { regions, load } = this.snapshot;
+    const { regions, more_regions, load } = this.snapshot;
     const y = this.#row(
       "Regions",
       height,
@@ -193,9 +195,13 @@ export class LiveChart {
       ["muted", "□ none tried"],
     );
     const lane = height / regions.length;
-    if (lane < 10) this.#label(`all ${regions.length}`, y + height / 2);
+    if (lane < 10)
+      this.#label(
+        more_regions ? `${regions.length}/${regions.length + more_regions}` : `all ${regions.length}`,
+        y + height / 2,
+      );
     for (const [place, { id, writes }] of regions.entries()) {
-      if (lane >= 10) this.#label(`${id}`, y + (place + 0.5) * lane);
+      if (lane >= 10) this.#label(id ? `${id}` : "?", y + (place + 0.5) * lane);
       for (const { 0: run, index } of writes.matchAll(/\++|-+/g)) {
         this.#paint.use(run[0] === "+" ? "good" : "bad", run[0] === "+" ? 0.35 : 1);
         const begin = load.first + index;

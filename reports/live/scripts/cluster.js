@@ -47,7 +47,7 @@ export function showCluster(snapshot, takesOrders, chosen) {
     if (typeof leads === "number")
       lines.push(having(element("span", "share"), { style: `--share: ${leads / mostLeaders}` }));
     lines.push(element("span", "states", ...statesOf(node, snapshot.now)));
-    return tile(node.name, node.ours === "running" ? "" : "down", ...lines);
+    return tile(node.name, node.ours === "running" || !node.ours ? "" : "down", ...lines);
   }
 
   const hasZones = nodes.some((node) => node.zone);
@@ -72,7 +72,8 @@ export function showCluster(snapshot, takesOrders, chosen) {
 /** Return our view of a server, and PD's where it differs. @param {Live.Node} node @param {number} now */
 function statesOf(node, now) {
   const states = [element("span", node.ours === "running" ? "running" : "no", node.ours)];
-  if (node.differs) states.push(element("span", "maybe", `PD: ${node.pd_view}`));
+  if (node.differs || (!node.ours && node.pd_view))
+    states.push(element("span", node.pd_view === "Up" && !node.differs ? "running" : "maybe", `PD: ${node.pd_view}`));
   if (node.evicted) states.push(element("span", "maybe", "evicted"));
   if (node.seen !== null && now - node.seen > OLD_MEASURE_S)
     states.push(element("span", "old", `PD's view: ${lapse(now - node.seen)} old`));

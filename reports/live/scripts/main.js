@@ -4,7 +4,7 @@ import { element, part } from "../../timeline/scripts/text.js";
 import { load, WrongToken } from "./api.js";
 import { showCluster } from "./cluster.js";
 import { Controls } from "./controls.js";
-import { field, fill, lapse, OLD_S } from "./dom.js";
+import { field, fill, having, lapse, OLD_S } from "./dom.js";
 import { banner, showClock, showCosts, showEarlier, showEvents, showFacts, showFindings, showPhase } from "./panels.js";
 import { listenToTimeline, showTimeline } from "./timeline.js";
 
@@ -30,28 +30,27 @@ function showView() {
   const lab = latest.takes_orders && labMenu && shownRun ? { menu: labMenu, snapshot: shownRun } : null;
   controls.update(lab);
   showPhase(latest, !pollError);
-  showFindings(latest.result ? [] : (shownRun?.findings ?? []));
-  showEarlier(labMenu && !latest.result ? [] : latest.earlier, !pollError);
+  showFindings(latest.result ? undefined : shownRun);
+  showEarlier(latest.is_lab && !latest.result ? [] : latest.earlier, !pollError); // their verdicts could pass for this one
   part("board").hidden = !shownRun;
   if (!shownRun) return;
   fill("title", shownRun.title);
   document.title = `${shownRun.title} - quorumquake`;
   showClock(shownRun, isOver);
-  showCosts(shownRun.costs, labMenu !== undefined, isOver);
+  showCosts(shownRun.costs, latest.is_lab, isOver);
   showFacts(shownRun, latest);
   showEvents(shownRun);
   showCluster(shownRun, lab !== null, controls.firstEnd ?? "");
   showTimeline(shownRun); // last, because it takes the room that is left
 }
 
-/** Follow the chosen run by its title while others begin and end. @param {Live.View} view */
+/** Follow the chosen run while others begin and end. @param {Live.View} view */
 function chooseRun({ running }) {
-  const [place, title] = [Number(field("run").value), shownRun?.title];
-  const followed = running[place]?.title === title ? place : running.findIndex((run) => run.title === title);
-  fill("run", ...running.map((run, number) => new Option(`${number + 1}: ${run.title}`, `${number}`)));
-  field("run").value = `${Math.max(followed, 0)}`;
+  const { value } = field("run");
+  shownRun = running.find(({ run }) => run === value) ?? running[0] ?? shownRun;
+  fill("run", ...running.map(({ run }) => having(new Option(run, run), { "data-key": run })));
+  if (shownRun && field("run").value !== shownRun.run) field("run").value = shownRun.run;
   part("run").hidden = running.length < 2;
-  shownRun = running[Math.max(followed, 0)] ?? shownRun;
 }
 
 /** Say whether the page is live, and else how old it is. @param {boolean} isOver */
@@ -89,10 +88,7 @@ async function poll() {
 }
 
 listenToTimeline();
-part("run").addEventListener("change", () => {
-  shownRun = latest?.running[Number(field("run").value)];
-  showView();
-});
+part("run").addEventListener("change", showView);
 addEventListener("resize", showView);
 addEventListener("hashchange", () => location.reload()); // another token belongs to another command
 poll();

@@ -5,6 +5,7 @@ import { clock, fill, having, lapse, pair } from "./dom.js";
 
 const MOST_FINDINGS = 2;
 const MOST_EVENTS = 30;
+const TONES = ["valid", "invalid"]; // by exit code
 const PHASES = { starting: "Starting", running: "Between two runs", checking: "Checking the history", ended: "Ended" };
 
 /** @param {string} tone @param {string} title @param {...(Node | string)} children */
@@ -18,10 +19,10 @@ function reportLink(address, text) {
 }
 
 /** Show what the command does while no run is in progress, or its verdict. @param {Live.View} view @param {boolean} isServed */
-export function showPhase({ phase, step, result, running }, isServed) {
+export function showPhase({ phase, step, result, running, exit_code }, isServed) {
   if (!result) {
     const isRunning = phase === "running" && running.length > 0;
-    const tone = phase === "ended" ? "unknown" : "busy";
+    const tone = phase === "ended" ? (TONES[exit_code ?? -1] ?? "unknown") : "busy";
     return fill("phase", ...(isRunning ? [] : [banner(tone, PHASES[phase], element("p", "", step))]));
   }
   const path = element("code", "", `${result.folder}/report.html`);
@@ -33,15 +34,16 @@ export function showPhase({ phase, step, result, running }, isServed) {
     ...(result.report ? [element("dt", "", "Report"), report] : []),
     ...(result.scenario ? [element("dt", "", "Scenario"), scenario] : []),
   );
-  fill("phase", banner(`result ${result.verdict}`, result.headline, files));
+  fill("phase", banner(`result ${result.verdict}`, result.headline, element("p", "", step), files));
 }
 
-/** @param {Live.Snapshot["findings"]} findings */
-export function showFindings(findings) {
+/** @param {Live.Snapshot} [snapshot] */
+export function showFindings(snapshot) {
+  const { findings = [], more_findings = 0 } = snapshot ?? {};
   const lines = findings
     .slice(0, MOST_FINDINGS)
     .map(({ time, name, text }) => element("p", "", element("b", "", `${name} at ${clock(time)}: `), text));
-  const title = findings.length > 1 ? `${findings.length} anomalies seen` : "Anomaly seen";
+  const title = findings.length > 1 ? `${findings.length + more_findings} anomalies seen` : "Anomaly seen";
   fill("findings", ...(lines.length ? [banner("invalid", title, element("div", "", ...lines))] : []));
 }
 

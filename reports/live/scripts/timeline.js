@@ -31,7 +31,7 @@ export function showTimeline(snapshot) {
 }
 
 /** @param {Live.Snapshot} snapshot */
-function showFigures({ load, now, regions }) {
+function showFigures({ load, now, regions, more_regions }) {
   const last = Math.min(load.ok.length, Math.floor(now) - load.first) - 1; // the last whole second
   const [ok, failed, info] = [load.ok, load.failed, load.info].map(
     (counts) => counts[last]?.toLocaleString("en") ?? "–",
@@ -44,7 +44,13 @@ function showFigures({ load, now, regions }) {
     pair("in doubt/s", info, load.info[last] ? "x-info" : ""),
     pair("p99", latency(load.p99_ms[last])),
     ...(regions.length
-      ? [pair("regions take no writes", `${stuck} of ${regions.length}`, stuck ? "x-stuck" : "")]
+      ? [
+          pair(
+            "regions take no writes",
+            `${stuck}${more_regions && stuck === regions.length ? "+" : ""} of ${regions.length + more_regions}`,
+            stuck ? "x-stuck" : "",
+          ),
+        ]
       : []),
   );
 }
@@ -66,7 +72,7 @@ function describeSecond({ load, faults, marks, regions, series, now }, second) {
     `${clock(second)}: ${place in load.ok ? `${counts}; p99 ${latency(load.p99_ms[place])}` : "not measured"}`,
     ...few(faults.filter(({ start, end }) => start < second + 1 && (end ?? now) >= second).map(({ title }) => title)),
     ...few(marks.filter(({ time }) => Math.abs(time - second - 0.5) <= 1.5).map(({ text }) => `◆ ${text}`)),
-    stuck.length ? `No writes in the regions ${few(stuck.map(({ id }) => `${id}`)).join(", ")}` : "",
+    stuck.length ? `No writes in the regions ${few(stuck.map(({ id }) => `${id || "?"}`)).join(", ")}` : "",
     values.join(", "),
   ]
     .filter(Boolean)

@@ -42,7 +42,10 @@ declare namespace Live {
   interface Snapshot {
     written_at: number;
     title: string;
+    run: string;
     now: number;
+    more_regions: number;
+    more_findings: number;
     speed: number | null;
     limit: number | null;
     rate: number | null;
@@ -74,6 +77,8 @@ declare namespace Live {
     phase: "starting" | "running" | "checking" | "ended";
     step: string;
     takes_orders: boolean;
+    is_lab: boolean;
+    exit_code: number | null;
     running: Snapshot[];
     result: EndedRun | null;
     earlier: EndedRun[];
