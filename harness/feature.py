@@ -76,6 +76,7 @@ class Settings:
     sample_listeners: list[Callable[[Sample], None]] = field(default_factory=list)  # each gets the servers' series
     exits: Sequence[ServerExit] = ()  # the servers that have ended by themselves so far
     watched_keys: Sequence[bytes] = ()  # sorted; they replace the workload's keys for the watch. Set in ``join``
+    is_recovering: Callable[[], bool] = bool  # whether the costs of a lab still need its load. Set in ``join``
     next_upgrade_step: Callable[[int], Op] | None = None  # for a drill; it takes an id. Set when the run begins
 
 

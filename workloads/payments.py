@@ -117,6 +117,10 @@ class Payments(TxnWorkload):
         """Return the keys at which regions are split before the run."""
         return self.keys()[1:]
 
+    def account_keys(self) -> Sequence[bytes]:
+        """Return the keys of all accounts, in order."""
+        return self._layout.keys
+
     def stored_key(self, key: Any, epoch: int) -> bytes | None:  # noqa: ARG002
         """Return the key of an account; None if there is no such account."""
         return self._layout.keys[key] if type(key) is int and 0 <= key < len(self._layout.keys) else None

@@ -1,5 +1,6 @@
 """The payments and the reads of a drill as columns. Times are in ns."""
 
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 import numpy as np
@@ -7,8 +8,8 @@ import numpy as np
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.run.write_outages import lacked_service
 from quorumquake.harness.core.arrays import Longs, Mask
-from quorumquake.harness.core.op import DUE, READ, Op
-from quorumquake.harness.history.columns import INFO_CODE, OK_CODE
+from quorumquake.harness.core.op import DUE, FAIL, READ, Op
+from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 
 NEVER: Final = 2**62  # leaves room to add a time
@@ -47,22 +48,60 @@ class Attempts(NamedTuple):
         return Attempts._make(column[mask] for column in self)
 
 
+class Attempt(NamedTuple):
+    """One row of ``Attempts``."""
+
+    due: int
+    start: int
+    end: int
+    is_ok: bool
+    is_in_doubt: bool
+    is_unserved: bool
+    accounts: list[int]
+    id: int
+    amount: int
+
+
+def is_planned(invocation: Op) -> bool:
+    """Whether an operation had a planned start. The reads of the audit have none."""
+    due = invocation.value.get(DUE)
+    return type(due) is int and 0 <= due <= invocation.time
+
+
+def attempt_of(invocation: Op, failure: Op | None, start: int, end: int, workload: NamesAccounts) -> Attempt:
+    """Describe a planned operation. ``failure`` is its last entry; None if it has succeeded."""
+    value = invocation.value
+    written, read = workload.keys_used_by(invocation)
+    return Attempt(
+        value[DUE],
+        start,
+        end,
+        is_ok=failure is None,
+        is_in_doubt=failure is not None and failure.type != FAIL,
+        is_unserved=failure is not None and lacked_service(failure, end - start),
+        accounts=read if invocation.f == READ else written,
+        id=value.get("id", 0),
+        amount=value.get("amount", 0),
+    )
+
+
+def columns_of(attempts: Sequence[Attempt]) -> Attempts:
+    """Return the columns of these rows, in their order."""
+    width = max((len(each.accounts) for each in attempts), default=1)
+    accounts = np.array([(list(each.accounts) * width)[:width] for each in attempts], np.int64).reshape(-1, width)
+    numbers = np.array([(*each[:6], each.id, each.amount) for each in attempts], np.int64).reshape(-1, 8).T.copy()
+    (due, start, end), (is_ok, is_in_doubt, is_unserved) = numbers[:3], numbers[3:6].astype(bool)
+    return Attempts(due, start, end, is_ok, is_in_doubt, is_unserved, accounts, numbers[6], numbers[7])
+
+
 def attempts_of(history: History, f: str, workload: NamesAccounts) -> Attempts:
-    """Return the operations named ``f`` that had a planned start. The reads of the audit have none."""
+    """Return the operations named ``f`` that had a planned start."""
     calls = calls_of(history, f)
-    ops = list(history.ops_at(calls.invoked))
-    is_planned = [type(op.value.get(DUE)) is int and 0 <= op.value[DUE] <= op.time for op in ops]
-    calls = calls.where(np.array(is_planned, bool))
-    ops = [op for op, is_kept in zip(ops, is_planned, strict=True) if is_kept]
-    start = history.time[calls.invoked]
-    end = history.time[calls.completed]
-    is_ok = calls.outcome == OK_CODE
-    is_unserved = np.zeros(len(ops), bool)
-    for at in np.flatnonzero(~is_ok).tolist():
-        last = history.op(int(calls.completed[at])) if calls.completed[at] >= 0 else ops[at]
-        is_unserved[at] = lacked_service(last, int(end[at] - start[at]))
-    used = [read if f == READ else written for written, read in map(workload.keys_used_by, ops)]
-    width = max(map(len, used), default=1)
-    accounts = np.array([(list(keys) * width)[:width] for keys in used], np.int64).reshape(-1, width)
-    due, ids, amounts = (np.array([op.value.get(name, 0) for op in ops], np.int64) for name in (DUE, "id", "amount"))
-    return Attempts(due, start, end, is_ok, calls.outcome == INFO_CODE, is_unserved, accounts, ids, amounts)
+    starts, ends = history.time[calls.invoked].tolist(), history.time[calls.completed].tolist()
+    entries = zip(history.ops_at(calls.invoked), calls.completed.tolist(), calls.outcome.tolist(), strict=True)
+    found = []
+    for (op, completed, outcome), start, end in zip(entries, starts, ends, strict=True):
+        if is_planned(op):
+            failure = None if outcome == OK_CODE else history.op(completed) if completed >= 0 else op
+            found.append(attempt_of(op, failure, start, end, workload))
+    return columns_of(found)

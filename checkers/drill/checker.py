@@ -4,24 +4,15 @@ from collections.abc import Iterable
 from typing import Final
 
 import msgspec
-import numpy as np
 
-from quorumquake.checkers.drill.attempts import NEVER, Attempts, NamesAccounts, attempts_of
-from quorumquake.checkers.drill.disaster.aftermath import down_until_recovered, with_aftermath
-from quorumquake.checkers.drill.down import Downtime, measure_down, remarks_on
-from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, seconds, times_of
+from quorumquake.checkers.drill.attempts import NEVER, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.disaster.aftermath import with_aftermath
+from quorumquake.checkers.drill.down import Downtime
+from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, times_of
+from quorumquake.checkers.drill.meter import Meter, row_times
 from quorumquake.checkers.drill.money import Money, periods_of
-from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.checkers.drill.service import (
-    Load,
-    flattering_p99,
-    has_failures,
-    patience_of,
-    strained,
-    why_no_baseline,
-)
-from quorumquake.checkers.drill.steps import steps_of
+from quorumquake.checkers.drill.service import Load, has_failures, why_no_baseline
 from quorumquake.checkers.payments.audit import audit_of
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import READ
@@ -30,12 +21,10 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.disasters import DISASTERS
-from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Entry, Started
+from quorumquake.harness.records.drill.entries import DRILL, Begin, Entry
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Row, Table
 
 _MOST_DUE: Final = 1_000_000  # the most payments that were due but never began; each takes memory
-_INSTANT_NS: Final = 5 * SECOND  # the shortest period of a row with steps: no payment is due in an instant
-_CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was
 
 
 class DrillChecker:
@@ -93,14 +82,14 @@ class _Drill:
         self._is_final = any(DISASTERS[name].is_final for name in record.started if name in DISASTERS)
         self._nemesis = history.nemesis_ops()
         self._end = int(history.time[-1])
-        self._payments = attempts_of(history, "transfer", workload)
-        self._reads = attempts_of(history, READ, workload)
-        self._load = Load(self._payments, begin.payments)
+        payments, reads = (attempts_of(history, f, workload) for f in ("transfer", READ))
+        self._load = Load(payments, begin.payments)
         self._audit = audit_of(history)
-        self._money = Money(self._payments, self._audit)
+        self._money = Money(payments, self._audit)
         baseline = record.baseline
         self._usual_time = (baseline.start, baseline.end) if baseline and baseline.end <= self._end else None
         self._baseline = self._load.service(*self._usual_time) if self._usual_time else None
+        self._meter = Meter(record, payments, reads, self._load, self._money, self._baseline, self._is_final)
 
     def table(self, balance: int) -> Table:
         record = self._record
@@ -108,13 +97,14 @@ class _Drill:
         rows = {name: self._row_without_start(name) for name in self._begin.failures}
         for name in record.started:
             try:
-                writes[name] = self._down(self._payments, self._times(name))
+                writes[name] = self._meter.writes_down(self._times(name))
             except NoFigures as reason:
                 rows[name] = Row(name, "unknown", str(reason))
-        row_times = [self._row_times(name, writes.get(name)) for name in record.started]
-        for name, period in zip(record.started, periods_of(row_times), strict=True):
+        times = [row_times(each, record.ended.get(name), writes.get(name)) for name, each in record.started.items()]
+        for name, period in zip(record.started, periods_of(times), strict=True):
             if name in writes:
-                rows[name] = self._measured(name, writes[name], (0, NEVER) if name in DISASTERS else period)
+                own = (0, NEVER) if name in DISASTERS else period
+                rows[name] = self._meter.row(record.started[name], record.ended[name], writes[name], own)
             if name in DISASTERS and record.struck:
                 rows[name] = with_aftermath(rows[name], self._history, record, self._audit, balance)
         first_start = min((started.time for started in record.started.values()), default=NEVER)
@@ -151,58 +141,7 @@ class _Drill:
         if usual and (why_not := why_no_baseline(usual.due, usual.failed, self._begin.payments)):
             raise NoFigures(why_not)
         limit = min((other.time for other in record.started.values() if other.time > started.time), default=self._end)
-        times = times_of(started, ended, max(limit, ended.time), self._nemesis)
-        accounts = np.concatenate((self._payments.accounts.ravel(), self._reads.accounts.ravel()))
-        if not record.snapshots or accounts.max(initial=0) >= len(record.snapshots[0].of_accounts):
-            raise NoFigures("the record does not say in which regions the accounts lie")
-        if not ((self._payments.start >= times.start) & (self._payments.start < times.end)).any():
-            raise NoFigures("no payment began during this failure")
-        return times
-
-    def _down(self, attempts: Attempts, times: FailureTimes) -> Downtime:
-        near = attempts.where((attempts.end >= times.start - _CONTEXT_NS) & (attempts.start < times.limit))
-        regions = regions_of(near, self._record.snapshots, times.start, times.end)
-        return (down_until_recovered if self._is_final else measure_down)(regions, times, patience_of(self._baseline))
-
-    def _row_times(self, name: str, writes: Downtime | None) -> tuple[int, int, int]:
-        """Return when a row started, when the cluster had recovered, and when the row ended."""
-        ended = self._record.ended.get(name)
-        end = ended.time if ended else NEVER
-        if writes is None or ended is None:
-            return self._record.started[name].time, end, end
-        recovered = max(writes.end, writes.times.repaired, ended.whole[1]) if ended.whole else end
-        return writes.times.start, recovered, end
-
-    def _measured(self, name: str, writes: Downtime, period: tuple[int, int]) -> Row:
-        record, times = self._record, writes.times
-        ended = record.ended[name]
-        span = (times.start, max(times.repair, writes.end, times.start + _INSTANT_NS if times.has_steps else 0))
-        service = self._load.service(*span)
-        in_doubt, committed = self._money.in_doubt(*period)
-        whole = ended.whole
-        lead = min([times.start, *(link.since for link in record.links)])  # the prelude of a disaster
-        return Row(
-            name,
-            "measured",
-            nodes=list(times.nodes),
-            lasted=(times.repair - times.start) / SECOND,
-            held=None if name in DISASTERS else times.held / SECOND,
-            lost=self._money.lost(*period),
-            in_doubt=in_doubt,
-            committed=committed,
-            down=writes.down,
-            reads_down=self._down(self._reads, times).down if len(self._reads.start) else None,
-            service=service,
-            whole_again=whole and seconds(whole[0] - times.repaired, whole[1] - times.repair),
-            steps=steps_of(record.started[name], record, writes),
-            curve=self._load.curve(times.start, times.end, writes.of_regions, times.start - lead),
-            remarks=[
-                *(strained if self._is_final else self._load.limits)(*span, record.strains),
-                *remarks_on(writes),
-                *flattering_p99(service, self._baseline),
-                *_remarks_on_state(record.started[name], ended),
-            ],
-        )
+        return times_of(started, ended, max(limit, ended.time), self._nemesis)
 
     def _remarks_on(self, table: Table) -> list[str]:
         found = []
@@ -221,20 +160,3 @@ class _Drill:
             if outside := table.lost.count - sum(row.lost.count for row in table.rows if row.lost):
                 found.append(f"No row has {outside:,} of the {count(table.lost.count, 'lost transfer')}.")
         return found
-
-
-def _remarks_on_state(started: Started, ended: Ended) -> list[str]:
-    found = []
-    if started.slow_score:
-        found.append(f"The store began with a slow score of {started.slow_score}, so PD may have evicted it sooner.")
-    if ended.readmitted:
-        stores = printable(listed(ended.readmitted), 100)
-        found.append(f"The drill ended the eviction of {stores}; PD would have kept it up for its recovery-duration.")
-    if ended.leaderless:
-        stores = printable(listed(ended.leaderless), 100)
-        found.append(f"No leader had returned to {stores} when the row ended, so 'failed after' may be too low.")
-    if ended.whole is None and ended.why_not_whole:
-        found.append(f"Whole again is unknown: {printable(ended.why_not_whole, 300)}.")
-    if ended.why_unsettled and ended.why_unsettled != ended.why_not_whole:
-        found.append(f"The cluster had not recovered when the wait ended: {printable(ended.why_unsettled, 300)}.")
-    return found

@@ -74,6 +74,17 @@ def times_of(started: Started, ended: Ended, limit: int, nemesis: Sequence[Op]) 
         raise NoFigures(printable(ended.why_unplayed, 400))
     ops = [op for op in nemesis if isinstance(op.value, dict) and op.value.get("id") in started.fault_ids]
     faults = read_faults(ops, ended.time)
+    require_sound(faults)
+    if not faults or len(faults) < len(started.fault_ids):
+        raise NoFigures("the history lacks its fault")
+    if max(fault.end_ns for fault in faults) > ended.time:
+        raise NoFigures("the record does not fit the history")
+    effect = max(op.time for op in ops if not op.f.startswith("stop-"))
+    return times_among(faults, effect, ended, limit)
+
+
+def require_sound(faults: Sequence[InjectedFault]) -> None:
+    """Raise NoFigures if a fault was not verified, or not repaired."""
     for fault in faults:
         if not fault.verified:
             why = fault.error or fault.removal.get(ERROR_IN_FORCE)
@@ -81,15 +92,15 @@ def times_of(started: Started, ended: Ended, limit: int, nemesis: Sequence[Op]) 
             raise NoFigures("the fault was not verified" + (f" ({printable(words, 200)})" if why else ""))
         if not fault.healed:
             raise NoFigures("the fault could not be repaired")
-    if not faults or len(faults) < len(started.fault_ids):
-        raise NoFigures("the history lacks its fault")
+
+
+def times_among(faults: Sequence[InjectedFault], effect: int, ended: Ended, limit: int) -> FailureTimes:
+    """Return the times of a failure with these faults. ``effect`` is the end of their last injection."""
     start, repaired = faults[0].start_ns, max(fault.end_ns for fault in faults)
-    if repaired > ended.time:
-        raise NoFigures("the record does not fit the history")
     nodes = tuple(dict.fromkeys(node for fault in faults for node in fault.targets))
-    is_disaster = started.failure in DISASTERS
+    is_disaster = ended.failure in DISASTERS
     has_steps = not is_disaster and (len(faults) > 1 or not faults[0].lasting)
-    effect = start if has_steps else max(op.time for op in ops if not op.f.startswith("stop-"))
+    effect = start if has_steps else effect
     repair = (min if is_disaster else max)(fault.removal_ns or fault.end_ns for fault in faults)
     return FailureTimes(
         start, effect, repair, repaired, ended.time, limit, has_steps, nodes, tuple(faults), tuple(ended.forced)

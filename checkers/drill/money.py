@@ -18,11 +18,11 @@ _BEFORE_NS: Final = 5 * SECOND  # a fault can destroy what was acknowledged just
 class Money:
     """The payments of a drill, with what the audit found of them. A figure that needs a complete audit may be None."""
 
-    def __init__(self, payments: Attempts, audit: Audit) -> None:
+    def __init__(self, payments: Attempts, audit: Audit | None) -> None:
         self._payments = payments
-        self._is_known = audit.is_complete
-        self._is_lost = np.isin(payments.ids, audit.lost)
-        self._is_found = np.isin(payments.ids, audit.found)
+        self._is_known = audit is not None and audit.is_complete
+        self._is_lost = np.isin(payments.ids, audit.lost if audit else ())
+        self._is_found = np.isin(payments.ids, audit.found if audit else ())
 
     def _sum(self, chosen: Mask) -> Transfers:
         ids = np.sort(self._payments.ids[chosen])

@@ -49,11 +49,12 @@ class DrillRecord:
         self.damage = ""
         try:
             for entry in entries:
-                self._add(entry)
+                self.add(entry)
         except UnusableRecord as error:
             self.damage = str(error)
 
-    def _add(self, entry: Entry) -> None:
+    def add(self, entry: Entry) -> None:
+        """Add the next entry. Raises UnusableRecord if it contradicts the earlier ones."""
         match entry:
             case Begin():
                 names = {name for name in entry.failures if re.fullmatch(ROW_NAME, name)}

@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.drill.after_repair import LONGEST_CURVE_S
-from quorumquake.checkers.drill.attempts import Attempts
+from quorumquake.checkers.drill.attempts import NEVER, Attempts
 from quorumquake.checkers.drill.outages import SHORTEST, Outage
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count
@@ -26,10 +26,11 @@ _CURVE_BEFORE_S: Final = 5
 
 
 class Load:
-    """The payments of a drill, which are due at even intervals, ``rate`` times a second."""
+    """The payments of a drill, which are due at even intervals, ``rate`` times a second, before ``until``."""
 
-    def __init__(self, payments: Attempts, rate: float) -> None:
+    def __init__(self, payments: Attempts, rate: float, until: int = NEVER) -> None:
         self._payments = payments
+        self._until = until
         self._interval = round(SECOND / rate)
         self._origin = int(payments.due[0]) if len(payments.due) else 0
         self._ends = np.sort(payments.end)
@@ -41,7 +42,7 @@ class Load:
     def _planned(self, begin: int, end: int) -> range:
         """Return the times in a period at which a payment was due. None was before the first one."""
         begin = max(begin, self._origin)
-        return range(begin + (self._origin - begin) % self._interval, end, self._interval)
+        return range(begin + (self._origin - begin) % self._interval, min(end, self._until), self._interval)
 
     def _due_in(self, begin: int, end: int) -> Attempts:
         return self._payments.where((self._payments.due >= begin) & (self._payments.due < end))
@@ -121,12 +122,17 @@ def has_failures(service: Service) -> bool:
     return service.failed > _NOTABLE_SHARE * service.due
 
 
+def is_dead(due: int, failed: int) -> bool:
+    """Whether so many payments of a baseline failed that an outage would look the same."""
+    return failed > _DEAD_SHARE * due
+
+
 def why_no_baseline(due: int, failed: int, rate: float) -> str:
     """Say that too many payments of a baseline failed, and which rate to try; empty if failures can be measured.
 
     A slow payment that succeeds does not count.
     """
-    if failed <= _DEAD_SHARE * due:
+    if not is_dead(due, failed):
         return ""
     # An overloaded cluster completes far fewer payments than it could, so its successes say little about its capacity.
     advice = f"try --payments {max(math.floor(rate / 4), 1)}" if rate > 1 else "check the cluster and its machine"

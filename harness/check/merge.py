@@ -53,7 +53,7 @@ class Merger:
             self._known[key] = replace(entry, count=old.count + entry.count, anomalies=examples[:SHOWN_OF_EACH])
         about.known = list(self._known.values())
         about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))
-        about.reach = results.reach
+        about.reach, about.costs = results.reach, results.costs
         about.crowding = about.crowding or results.crowding
         about.take_advisories(results)
         about.exceeds_assumptions |= results.exceeds_assumptions

@@ -30,6 +30,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
+from quorumquake.reports.lab.screen import costs_screen
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.run.screen import run_screen
@@ -159,8 +160,9 @@ def run_output(
     spec = spec or read_spec(folder)
     seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
     options = spec.replay_options()
+    costs = costs_screen(results, is_simulated=spec.simulated)
     if not output.details:
-        return run_screen(
+        screen = run_screen(
             results,
             seen,
             folder,
@@ -169,5 +171,7 @@ def run_output(
             untested=untested,
             is_report_stale=is_report_stale,
         )
+        return screen + costs
     leaders = read_leaders(folder)
-    return run_text(results, seen, leaders=leaders, report=report, run=folder.path, replay_options=options, story=story)
+    text = run_text(results, seen, leaders=leaders, report=report, run=folder.path, replay_options=options, story=story)
+    return text.rstrip("\n") + costs if costs else text

@@ -105,9 +105,7 @@ class Drill(RecordedCheck):
         assert run.schedule.drill is not None
         self._plan = run.schedule.drill
         self._workload = cast("Payments", run.workload)
-        accounts = range(self._workload.options["accounts"])
-        self._keys = [key for account in accounts if (key := self._workload.stored_key(account, 0))]
-        self.settings.watched_keys = self._keys
+        self._keys = self.settings.watched_keys = list(self._workload.account_keys())
         self._orders = Orders()
         self._service = ServiceLevel()
         self._rows: asyncio.Task[None] | None = None

@@ -1,7 +1,7 @@
 """The wait between two failures: until the replicas have caught up, the payments succeed, and PD is as before."""
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
 from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout, Watch
 from quorumquake.cluster.facilities import facilities_of
@@ -13,6 +13,7 @@ from quorumquake.harness.drill.service import ServiceLevel
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.disasters import SYNC
 from quorumquake.harness.records.drill.entries import Ended
+from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import PD
 
 LIMIT_NS: Final = 300 * SECOND
@@ -20,6 +21,13 @@ _POLL_NS: Final = 250 * MILLISECOND
 _AFTER_READMISSION_NS: Final = 3 * SECOND  # until ``Watch`` has seen the end of the eviction
 _NEW_LEADER_NS: Final = 60 * SECOND  # for so long, a new leader of PD changes no state of DR Auto-Sync
 _PATIENCE_NS: Final = 45 * SECOND  # after this wait, a message says what blocks the recovery
+
+
+def servers_hit(nodes: Iterable[str], plans: Iterable[dict[str, Any]], servers: Sequence[str]) -> Sequence[str]:
+    """Return the servers that must catch up after faults with these targets and plans."""
+    # The targets of a link are only one of its sides, and a step may have hit no server by name.
+    named = [node for node in dict.fromkeys(nodes) if node in servers]
+    return servers if not named or any(map(has_sides, plans)) else named
 
 
 class Recovery:
@@ -44,11 +52,15 @@ class Recovery:
         while (why_not := self._why_pd_is_not_back()) and self._clock.now() < began + LIMIT_NS:
             await self._readmit()
             await self._pause(_POLL_NS)
+        await self.note_usual()
+        return why_not
+
+    async def note_usual(self) -> None:
+        """Note which servers reveal their replicas and which lead regions, while no fault is in force."""
         nodes = [node.name for node in self._run.cluster.nodes]
         self._silent = await find_silent(replicas_on(nodes, self._members, self._watch), self._lookout)
         if not self._run.cluster.deterministic:  # the simulated PD moves no leader back
             self._usual_leaders = set(self._watch.regions_led())
-        return why_not
 
     def catch_up_of(self, node: str) -> CatchUp | None:
         """Begin to follow a node that has just been repaired; return None if it reveals no replica."""

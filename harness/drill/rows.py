@@ -17,13 +17,12 @@ from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, why_no_majority
 from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.orders import Orders, Played
-from quorumquake.harness.drill.recovery import Recovery
+from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
 from quorumquake.nemesis.blast_radius import forbidden_nodes, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
-from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import NotApplicable, Topology
 
 if TYPE_CHECKING:  # it loads Docker
@@ -115,9 +114,7 @@ class Rows:
         self._record(Started(self._clock.now(), row.name, ids, score if score > _FRESH_SCORE else 0))
         self._run.watcher.say(title + self._summary(steps))
         played, forced = await self._play(steps) if steps else (await self._upgrade(ids), [])
-        # The targets of a link are only one of its sides, and a step may have hit no server by name.
-        nodes = [node for node in played.nodes if node in self._topology.servers]
-        hit = self._topology.servers if not nodes or any(has_sides(step.plan) for step in steps) else nodes
+        hit = servers_hit(played.nodes, (step.plan for step in steps), self._topology.servers)
         why_unrepaired = self._why_in_force()
         ended = await self._recovery.after(row.name, hit, played.repair, is_last=is_last)
         if why_unrepaired:

@@ -2,7 +2,7 @@
 
 import math
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.cluster.api.drill import SeenRegion
@@ -49,6 +49,11 @@ class ServiceLevel:
         """Keep the successes since ``begin_baseline`` as the usual ones, and return their number."""
         self._baseline_ns = length_ns
         return self._usual_payments
+
+    def set_baseline(self, accounts: Iterable[int], length_ns: int) -> None:
+        """Replace the baseline by one in which these accounts had their successes. Without any, all rates pass."""
+        self._usual = Counter(accounts)
+        self._baseline_ns = length_ns
 
     def why_not_back(self, regions: Sequence[SeenRegion], since: int, now: int) -> str:
         """Return why service is below the baseline; empty if it is back. Ignore payments due before ``since``."""

@@ -49,6 +49,7 @@ _NAMES: Final = (
     "features.request_tracing:RequestTracing",
     "rules.message_recording:MessageRecording",  # after the features that lower a safe point
     "features.exits:ExitWatch",
+    "lab.costs:LabCosts",  # before Live, which needs its ``watched_keys``
     "live.feature:Live",
     "features.written_faults:WrittenFaults",
     "features.library_blame:LibraryBlame",  # after the features that add verdicts

@@ -210,6 +210,7 @@ class Clerk:
             self._stop_taking()
             experiment.heal(None, self._soon, Future())
             self._run.watcher.say("ending the lab")
-        if not experiment.steps or self.now > self._ending_since + _PATIENCE_NS:
+        is_calm = not experiment.steps and not self._run.features.settings.is_recovering()
+        if is_calm or self.now > self._ending_since + _PATIENCE_NS:
             rested = 0 if experiment.calm_since is None else experiment.calm_since + REST_NS
             self.end = min(self.end, math.ceil(max(self.now + 2 * _POLL_NS, rested) / SECOND) * SECOND)

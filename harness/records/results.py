@@ -100,6 +100,7 @@ class Results(msgspec.Struct):
         has_facts: the anomalies have their ``facts``. The files of releases up to 0.5.0 lack this field.
         crowding: how others crowded the machine during the run, as a clause; unset if that was not measured.
         terms: the options of ``check`` under which the verdict holds; unset if the run's own decide.
+        costs: what the faults of a lab have cost; unset for other runs. Read it with ``costs.costs_of``.
     """
 
     schema_version: int = 1
@@ -130,6 +131,7 @@ class Results(msgspec.Struct):
     has_facts: bool = True
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     terms: Terms | msgspec.UnsetType = msgspec.UNSET
+    costs: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""

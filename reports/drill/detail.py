@@ -38,7 +38,7 @@ class Detail:
     timeline: str
 
 
-def detail_of(number: int, line: Line, repeats: Sequence[Repeat]) -> Detail | None:
+def detail_of(number: int, line: Line, repeats: Sequence[Repeat], *, has_plot: bool = True) -> Detail | None:
     """Return the detail of the line with this number; None if no run has measured it."""
     pairs = list(zip(line.rows, repeats, strict=False))  # the baseline has no rows
     measured = [(row, repeat) for row, repeat in pairs if row.state == "measured"]
@@ -46,7 +46,7 @@ def detail_of(number: int, line: Line, repeats: Sequence[Repeat]) -> Detail | No
         return None
     row, repeat = max(measured, key=lambda pair: _badness(pair[0]))
     name = f"drill-{number}"
-    plot = row_plot(name, row) if row.curve else Markup()
+    plot = row_plot(name, row) if row.curve and has_plot else Markup()
     return Detail(
         seed=repeat.seed,
         plot=plot,

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.table import BASELINE, Row, title_among
+from quorumquake.harness.records.drill.table import BASELINE, Row, Service, title_among
 from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text
 from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
-from quorumquake.reports.drill.summary import rows_of, summary_of
+from quorumquake.reports.drill.summary import rows_of, summarise_rows, summary_of
 
 NOT_RUN: Final = "not run"
 # The states of ``Down`` that have no upper bound.
@@ -76,7 +76,13 @@ def lines_of(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> l
     """Return the baseline and a line for each failure; nothing without failures."""
     if not failures:
         return []
-    return [_baseline(repeats), *(_line(failure, rows_of(repeats, failure.failure)) for failure in failures)]
+    baseline = baseline_line([repeat.table and repeat.table.baseline for repeat in repeats])
+    return [baseline, *(_line(failure, rows_of(repeats, failure.failure)) for failure in failures)]
+
+
+def line_of(row: Row) -> Line:
+    """Return the line of a failure that came once."""
+    return _line(summarise_rows([row]), [row])
 
 
 def measured_runs(lines: Sequence[Line]) -> str:
@@ -85,8 +91,9 @@ def measured_runs(lines: Sequence[Line]) -> str:
     return f"{_span(runs)} runs" if max(runs, default=0) > 1 else count(max(runs, default=0), "run")
 
 
-def _baseline(repeats: Sequence[Repeat]) -> Line:
-    rows = [Row(BASELINE, "measured", service=repeat.table and repeat.table.baseline) for repeat in repeats]
+def baseline_line(baselines: Sequence[Service | None]) -> Line:
+    """Return the line with the median and the range of these baselines."""
+    rows = [Row(BASELINE, "measured", service=baseline) for baseline in baselines]
     cells = {column: _cell(column, summary_of(rows, column), len(rows)) for column in ("failed", "slow")}
     return Line(BASELINE, "No failure (baseline)", dict.fromkeys(COLUMNS, Cell()) | cells)
 

@@ -48,9 +48,7 @@ def drill_screen(result: DrillResult) -> str:
         page.line(SIMULATION, "yellow")
     page.blank()
     if lines:
-        _add_table(page, lines)
-        for text in fit(" ".join(legend(lines, len(result.repeats))), WIDTH, 5):
-            page.line(text, "dim")
+        add_table(page, lines, len(result.repeats))
         page.blank()
     _add_verdicts(page, result)
     _add_remarks(page, result, lines)
@@ -64,7 +62,8 @@ def drill_screen(result: DrillResult) -> str:
     return page.text().rstrip("\n")
 
 
-def _add_table(page: Page, lines: Sequence[Line]) -> None:
+def add_table(page: Page, lines: Sequence[Line], runs: int) -> None:
+    """Add the table of so many runs, and its legend."""
     names = [printable(line.name, _NAME) + ("*" if line.remarks else "") for line in lines]
     texts = aligned(_table_rows(names, lines), least_gap=2)  # figures have spaces in them
     has_names_above = max(map(len, texts)) > WIDTH
@@ -88,6 +87,8 @@ def _add_table(page: Page, lines: Sequence[Line]) -> None:
         for number, text in enumerate(words):
             start = "" if number or line.cells else name
             page.line(start.ljust(margin) + text, "dim" if line.state == NOT_RUN else "yellow")
+    for text in fit(" ".join(legend(lines, runs)), WIDTH, 5):
+        page.line(text, "dim")
 
 
 def _table_rows(names: Sequence[str], lines: Sequence[Line]) -> list[Sequence[str]]:

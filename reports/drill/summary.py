@@ -79,10 +79,11 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
 def summarise(repeats: Sequence[Repeat], named: Sequence[str] = ()) -> list[FailureSummary]:
     """Return a summary for each failure that a repeat has, or that is ``named``."""
     found = [row.failure for repeat in repeats if repeat.table for row in repeat.table.rows]
-    return [_summarise(rows_of(repeats, name)) for name in dict.fromkeys([*found, *named])]
+    return [summarise_rows(rows_of(repeats, name)) for name in dict.fromkeys([*found, *named])]
 
 
-def _summarise(rows: Sequence[Row]) -> FailureSummary:
+def summarise_rows(rows: Sequence[Row]) -> FailureSummary:
+    """Return the summary of one failure, given its row in each repeat."""
     states = {row.state for row in rows}
     lacking = [row for row in rows if row.state != "measured"]
     why = next((row.why for row in lacking if row.state == "unknown"), lacking[0].why if lacking else "")

@@ -1,5 +1,6 @@
 """The table of a drill on a page, as the macros in ``drill/parts.html.j2`` take it."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -72,11 +73,15 @@ def _harm(row: Row) -> tuple[bool, int]:
 
 def shown_table(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> ShownTable:
     """Put the table into words, and draw its plots."""
-    lines = lines_of(repeats, failures)
+    return shown_lines(lines_of(repeats, failures), repeats)
+
+
+def shown_lines(lines: list[Line], repeats: Sequence[Repeat], plots: float = math.inf) -> ShownTable:
+    """Return the table with these lines, and draw the plots of so many."""
     remarks = list(dict.fromkeys(remark for line in lines for remark in line.remarks))
     return ShownTable(
         lines=lines,
-        details=[detail_of(number, line, repeats) for number, line in enumerate(lines)],
+        details=[detail_of(number, line, repeats, has_plot=number <= plots) for number, line in enumerate(lines)],
         marks=[sorted(remarks.index(remark) + 1 for remark in line.remarks) for line in lines],
         remarks=remarks,
         runs=len(repeats),

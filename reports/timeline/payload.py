@@ -37,6 +37,7 @@ from quorumquake.reports.timeline.blocks import (
     pack_versions,
 )
 from quorumquake.reports.timeline.hits import HitFinder, Hits
+from quorumquake.reports.timeline.lab import lab_rows, read_marks
 from quorumquake.reports.timeline.scene import KeptOperations, Scene, find_invocations, select_operations
 from quorumquake.reports.timeline.servers import describe_servers, read_drill_rows
 from quorumquake.reports.words.operations import Traces
@@ -87,7 +88,8 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         "leaders": scene.describe_leaders(extras.leaders),
         "states": scene.describe_states(),
         "servers": describe_servers(extras.series, scene.origin, scene.end),
-        "drillRows": read_drill_rows(extras.folder, scene.origin),
+        "drillRows": read_drill_rows(extras.folder, scene.origin) or lab_rows(results, scene.origin),
+        "labMarks": read_marks(extras.folder, scene.origin),
         "logSeconds": list(logs),
         "traceUrl": extras.traces.url.split(PLACEHOLDER) if extras.traces.url else [],
     }

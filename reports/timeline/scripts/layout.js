@@ -36,6 +36,7 @@ export function arrange(data, view, width) {
   };
   addIncidents(layout, data);
   addDrillRows(layout, data);
+  addLabMarks(layout, data);
   addClients(layout, data, view);
   addFaults(layout, data, view);
   addMachine(layout, data);
@@ -195,8 +196,27 @@ function bandsOf(data, terms, subject, colourOf) {
 
 /** @param {Layout} layout @param {Data} data */
 function addDrillRows(layout, data) {
-  const bands = bandsOf(data, data.index.drillRows, "The drill's row, with its recovery", () => "info");
-  if (bands.length) addRow(layout, "drill", bands);
+  const [row, subject] = data.index.labMarks.length ? ["costs", "The row of the costs"] : ["drill", "The drill's row"];
+  const bands = bandsOf(data, data.index.drillRows, `${subject}, with its recovery`, () => "info");
+  if (bands.length) addRow(layout, row, bands);
+}
+
+/** @param {Layout} layout @param {Data} data */
+function addLabMarks(layout, data) {
+  for (const kind of ["note", "rate"]) {
+    const bands = data.index.labMarks
+      .filter((mark) => mark[1] === kind)
+      .map(([time, , text]) => ({
+        begin: time,
+        end: time,
+        text,
+        tip: `${data.instant(time)}: ${text}`,
+        colour: "info",
+        form: /** @type {const} */ ("point"),
+        faded: false,
+      }));
+    if (bands.length) addRow(layout, `${kind}s`, bands);
+  }
 }
 
 /** @param {Layout} layout @param {string} text @param {Omit<Strip, "y">} strip */

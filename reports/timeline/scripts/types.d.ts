@@ -102,7 +102,10 @@ interface Index {
   /** PD's states of DR Auto-Sync in a disaster, which are more exact than those of `servers`. */
   states: Term[];
   servers: Servers;
+  /** The rows of a drill, or of a lab's costs. */
   drillRows: Term[];
+  /** The notes and the rates of a lab: the time, the kind and the text. */
+  labMarks: [number, "note" | "rate", string][];
   incidents: Incident[];
   proofs: Proof[];
   /** The operations of the story. The page opens with the first of them in the panel. */

@@ -1,0 +1,165 @@
+"""Measures what the faults of a lab cost: for its page, and from its folder for the results and the report."""
+
+import contextlib
+from collections.abc import AsyncIterator, Iterator
+from typing import Final
+
+import msgspec
+
+from quorumquake.checkers.lab.costs import fault_id, measure_lab
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.op import DUE, INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.record import UnusableRecord
+from quorumquake.harness.core.time import SECOND, Clock
+from quorumquake.harness.drill.service import WINDOW_NS, Payment, ServiceLevel
+from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.lab.costs_so_far import CostsSoFar
+from quorumquake.harness.lab.groups import Groups
+from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.costs import COSTS, Costs
+from quorumquake.harness.records.drill.entries import Begin, Entry, Event, Regions, Strain
+from quorumquake.harness.records.lab import LAB, Rate
+from quorumquake.harness.records.live import Cost, Snapshot
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.lab.section import lab_sections
+from quorumquake.reports.lab.words import sentence, title_of
+from quorumquake.workloads.payments import Payments
+
+_DISCARD_NS: Final = 10 * SECOND
+_OTHER_WORKLOAD: Final = f"costs are measured only with the workload {Payments.name}"
+_NO_WATCH: Final = "this cluster does not show its regions"
+
+
+class LabCosts(RecordedCheck):
+    """Records the groups of faults and the regions, as a drill does. An error here costs only the figures."""
+
+    record = COSTS
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.lab
+
+    # The run.
+
+    def join(self) -> bool:
+        run = self.run
+        self.settings.live_parts.append(self._with_costs)
+        self._first_fault: int | None = None
+        self._why_unknown = _OTHER_WORKLOAD
+        if isinstance(workload := run.workload, Payments):
+            self._why_unknown = "" if run.watch else _NO_WATCH
+            self._workload = workload
+            self.settings.watched_keys = workload.account_keys()
+            self._writer = run.writer(COSTS)
+            self._service = ServiceLevel()
+            self._service.set_baseline((), WINDOW_NS)
+            self._groups = Groups(run, self._service, self._writer.add)
+            self._so_far = CostsSoFar(workload, self.settings.rate, self._groups.all)
+            self.settings.is_recovering = lambda: not self._why_unknown and self._groups.open is not None
+            self._usual_rate: float | None = None  # that of the baseline in ``_service``
+            self._discarded_at = 0
+        return True
+
+    @contextlib.contextmanager
+    def _guarded(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 (the lab must go on, and heal its faults)
+            cause = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
+            self._why_unknown = f"the measuring of costs has failed: {describe(cause)[0]}"
+            self.run.warn(sentence(self._why_unknown))
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        with contextlib.ExitStack() as stack:
+            if not self._why_unknown and self.run.watch:
+                stack.enter_context(self._writer)
+                stack.enter_context(self.run.watch.listening(self._note))
+            yield
+
+    def _note(self, entry: Entry) -> None:
+        if not self._why_unknown and isinstance(entry, Begin | Regions | Event | Strain):
+            with self._guarded():
+                self._writer.add(entry)
+                self._so_far.record.add(entry)
+
+    async def background_task(self, clock: Clock, origin_ns: int) -> None:
+        if self._why_unknown or not (watch := self.run.watch):
+            return
+        with self._guarded():
+            async with watch.closely():
+                _, timers = await watch.lookout.timers()
+                self._note(Begin(clock.now(), ["lab"], self.settings.rate.first or 0, timers))
+                await self._groups.follow(clock, watch)
+
+    def observe(self, op: Op) -> None:
+        if op.process == NEMESIS and self._first_fault is None and fault_id(op) is not None:
+            self._first_fault = op.time
+        if self._why_unknown:
+            return
+        self._so_far.observe(op)
+        if op.process == NEMESIS:
+            with self._guarded():
+                self._observe_nemesis(op)
+        elif op.f == "transfer" and op.type != INVOKE:
+            self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
+
+    def _observe_nemesis(self, op: Op) -> None:
+        was_calm = not self._groups.open
+        self._groups.observe(op)
+        if was_calm and self._groups.open:
+            self._usual_rate = self.settings.rate.at(op.time + 1)
+            self._service.set_baseline(*self._so_far.usual_accounts(op.time) or ((), WINDOW_NS))
+
+    def tick(self, recorded_until: int) -> None:
+        if self._why_unknown:
+            return
+        if self._usual_rate and self.settings.rate.at(recorded_until + SECOND) != self._usual_rate:
+            self._usual_rate = None
+            self._service.set_baseline((), WINDOW_NS)  # at a lower rate, the old one would never be reached
+        if recorded_until >= self._discarded_at + _DISCARD_NS:
+            self._discarded_at = recorded_until
+            with self._guarded():
+                self._so_far.discard_old()
+
+    def _with_costs(self, snapshot: Snapshot) -> Snapshot:
+        costs: list[Cost] = []
+        if not self._why_unknown:
+            with self._guarded():
+                costs = self._so_far.costs()
+        if self._why_unknown and self._first_fault is not None:
+            why = sentence(self._why_unknown)
+            costs = [Cost([], "All faults", self._first_fault / SECOND, is_final=True, why_unknown=why)]
+        return msgspec.structs.replace(snapshot, costs=costs)
+
+    # The check and the report.
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        if self._is_due(case):
+            try:
+                costs = _measure(case)
+            except UnusableRecord as error:
+                costs = Costs(why_unknown=str(error))
+            except Exception as error:  # noqa: BLE001 (costs never change the verdict)
+                costs = Costs(why_unknown=f"the measuring of costs has failed: {describe(error)[0]}")
+            results.costs = msgspec.to_builtins(costs)
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        return lab_sections(results, folder)
+
+
+def _measure(case: CheckCase) -> Costs:
+    history, folder = case.history, case.folder
+    if all(fault_id(op) is None for op in history.nemesis_ops()):
+        return Costs()
+    if not isinstance(case.workload, Payments):
+        return Costs(why_unknown=_OTHER_WORKLOAD)
+    rates = [entry for entry in LAB.read(folder, history.attachments) if isinstance(entry, Rate)]
+    if not rates or not all(0 < each.rate <= 1e6 for each in rates):
+        raise UnusableRecord(f"{LAB.name} has no usable rate")
+    return measure_lab(history, COSTS.read(folder, history.attachments), rates, case.workload, title_of)

@@ -1,0 +1,55 @@
+"""The costs of a lab in words, for its live page and for its tables."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import groupby
+from typing import Final
+
+from quorumquake.harness.core.text import instant, printable, upper_first
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.costs import GroupCost
+from quorumquake.harness.records.live import Cost
+from quorumquake.reports.drill.figures import UNKNOWN
+from quorumquake.reports.drill.lines import FORCED, Line, baseline_line, line_of
+from quorumquake.reports.drill.table import HEADS
+from quorumquake.reports.words.faults import fault_names
+
+AT_THE_END: Final = "at the end"
+NOT_YET: Final = "not yet"
+
+
+def title_of(faults: Sequence[InjectedFault]) -> str:
+    """Return the title of a group: ``Kill of kv1 and pause of kv2``."""
+    return upper_first(fault_names(faults))
+
+
+def sentence(phrase: str) -> str:
+    """Return a phrase as a sentence."""
+    return f"{upper_first(printable(phrase, 400))}."
+
+
+def live_cost(cost: GroupCost, *, is_final: bool) -> Cost:
+    """Return the cost of a group in a running lab. Only the audit finds the lost and the committed payments."""
+    row, start = cost.row, cost.start_ns / SECOND
+    if row.state != "measured":
+        is_too_early = not is_final and cost.baseline is not None and cost.end_ns < cost.start_ns + SECOND
+        why = "" if is_too_early else sentence(row.why)
+        return Cost(cost.faults, row.title, start, is_final=is_final, why_unknown=why)
+    figures = []
+    for column, cell in line_of(row).cells.items():
+        text = AT_THE_END if column == "lost" else NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
+        figures.append((HEADS[column][0], f"{text}, {FORCED}" if cell.note == FORCED else text))
+    return Cost(cost.faults, row.title, start, figures, is_final)
+
+
+def cost_lines(groups: Sequence[GroupCost]) -> list[Line]:
+    """Return a line for each group. Groups that follow each other at one rate share the line of their baselines."""
+    lines = []
+    for rate, at_rate in groupby(groups, key=lambda group: group.rate):
+        own = list(at_rate)
+        if baselines := list(dict.fromkeys(group.baseline for group in own if group.baseline)):
+            title = f"No fault, {rate:,g} payments a second"
+            lines.append(replace(baseline_line(baselines), name=f"baseline, {rate:g}/s", title=title))
+        lines += [replace(line_of(each.row), title=f"{each.row.title}, at {instant(each.start_ns)}") for each in own]
+    return lines
