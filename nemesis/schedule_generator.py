@@ -155,7 +155,7 @@ class ScheduleGenerator:
             self._origin = ctx.time
             self._clients = ClientRecovery(sum(isinstance(thread, int) for thread in ctx.processes))
         now = ctx.time - self._origin
-        if not any(isinstance(thread, str) for thread in ctx.free):
+        if not any(isinstance(thread, str) for thread in reversed(ctx.free)):
             return PENDING
         due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
         if self._outages and self._turn.fault_id is None:

@@ -308,6 +308,8 @@ class _OnThreads(Wrapper):
 
     def _narrow(self, ctx: Context) -> Context:
         nemesis = self._nemesis
+        if ctx.narrowed is not None:
+            return ctx.narrowed(ctx.time, nemesis)
         return Context(
             time=ctx.time,
             free=tuple([thread for thread in ctx.free if isinstance(thread, str) == nemesis]),

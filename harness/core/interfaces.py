@@ -38,12 +38,15 @@ class Context(msgspec.Struct):
             became free first is first.
         processes: the process that each thread currently runs as.
         streams: the random numbers of the run. Each generator uses streams with a name of its own.
+        narrowed: returns the context at a time with only the threads of the nemesis (True) or of the clients (False),
+            without a walk through all threads; None if the caller has no such shortcut.
     """
 
     time: int
     free: tuple[int | str, ...]
     processes: Mapping[int | str, int | str]
     streams: Streams
+    narrowed: Callable[[int, bool], Context] | None = None
 
 
 class Generator(Protocol):

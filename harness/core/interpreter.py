@@ -225,6 +225,9 @@ class _Run:
         self._workers: dict[int | str, _Worker] = {}
         self._processes: dict[int | str, int | str] = {}
         self._free: dict[int | str, None] = {}  # an ordered set: the thread that became free first is first
+        # The same two for only the clients (at False) and only the nemesis. There may be thousands of idle clients.
+        self._own_processes: tuple[dict[int | str, int | str], ...] = ({}, {})
+        self._own_free: tuple[dict[int | str, None], ...] = ({}, {})
         self._alarm: asyncio.TimerHandle | None = None  # the next call of the generator, if it gave a future operation
         self._alarm_at = 0
         self._last_steps: asyncio.TimerHandle | None = None
@@ -237,8 +240,17 @@ class _Run:
 
     def add(self, worker: _Worker) -> None:
         self._workers[worker.thread] = worker
-        self._processes[worker.thread] = worker.process
-        self._free[worker.thread] = None
+        self._note_process(worker)
+        self._note_free(worker)
+
+    def _note_process(self, worker: _Worker) -> None:
+        self._processes[worker.thread] = self._own_processes[worker.process == NEMESIS][worker.thread] = worker.process
+
+    def _note_free(self, worker: _Worker) -> None:
+        self._free[worker.thread] = self._own_free[worker.process == NEMESIS][worker.thread] = None
+
+    def _narrowed(self, time: int, nemesis: bool) -> Context:
+        return Context(time, tuple(self._own_free[nemesis]), self._own_processes[nemesis], self.streams)
 
     async def until_done(self, should_stop: Callable[[], bool]) -> Outcome:
         for worker in self._workers.values():
@@ -267,7 +279,8 @@ class _Run:
         try:
             while self._free and not self._ending:
                 now = self.clock.now()
-                answer = self.generator.next(Context(now, tuple(self._free), self._processes, self.streams))
+                ctx = Context(now, tuple(self._free), self._processes, self.streams, self._narrowed)
+                answer = self.generator.next(ctx)
                 if answer is None:
                     self._ending = True
                 elif isinstance(answer, Pending):
@@ -303,7 +316,7 @@ class _Run:
         if isinstance(process, int):
             thread = process % self.concurrency if self.concurrency else process
         else:
-            thread = next((free for free in self._free if isinstance(free, str)), process)
+            thread = next(iter(self._own_free[True]), process)
         if thread not in self._free or self._processes[thread] != process:
             raise RuntimeError(f"the generator gave {op.f!r} to process {process!r}, which is not free")
         entry_type = INFO if process == NEMESIS else INVOKE
@@ -312,7 +325,7 @@ class _Run:
         except UNRECORDABLE as error:
             text = f"the value of the operation {op.f!r} cannot be recorded: {op.value!r:.80}"
             raise UsageError(f"{text} ({error})") from error
-        del self._free[thread]
+        del self._free[thread], self._own_free[process == NEMESIS][thread]
         worker = self._workers[thread]
         worker.open = op
         worker.inbox.set_result(op)
@@ -328,14 +341,14 @@ class _Run:
                 completion = self._complete(worker, await worker.client.invoke(op))
                 if completion is not None and completion.type == INFO and isinstance(worker.process, int):
                     worker.process += self.concurrency
-                    self._processes[worker.thread] = worker.process
+                    self._note_process(worker)
                     await worker.client.close()
-                self._free[worker.thread] = None
+                self._note_free(worker)
                 self._start_operations()
                 if worker.inbox.done():
                     await asyncio.sleep(0)  # the workers that got an operation earlier run first
         except Exception as error:  # noqa: BLE001 (raised by until_done)
-            self._free[worker.thread] = None
+            self._note_free(worker)
             self._fail(error)
         finally:
             self._give_up(worker)
@@ -429,7 +442,7 @@ class _Run:
                 self._complete(worker, worker.open.replace(type=INFO, error="cancelled"))
         except Exception as error:  # noqa: BLE001 (raised by until_done)
             self._fail(error)
-        self._free[worker.thread] = None
+        self._note_free(worker)
         self._finish_if_idle()
 
     def _finish_if_idle(self) -> None:

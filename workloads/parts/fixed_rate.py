@@ -1,8 +1,11 @@
 """An open loop: operations are due at fixed times, whatever became of the earlier ones."""
 
 import math
-from collections.abc import Callable, Sequence
+from bisect import bisect_left, insort
+from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import count, groupby
+from operator import itemgetter
 from typing import Any, Final
 
 from quorumquake.harness.core.generators import later
@@ -15,7 +18,9 @@ from quorumquake.workloads.parts.base import MainOperations, TxnWorkload
 
 LATEST_START_NS: Final = 250 * MILLISECOND  # after its planned start; an operation that cannot begin by then is dropped
 WRITES_PER_READ: Final = 2
-_WORKS, _HAS_FAILED, _NEW = range(3)  # clients, in the order in which they get operations
+_WORKS, _HAS_FAILED = range(2)  # clients that are not new, in the order in which they get operations
+
+type _Rank = tuple[int, int]
 
 Draw = Callable[[int, Stream, dict[str, Any]], dict[str, Any]]
 """Makes the value of an operation from its number in its series, random numbers, and its modes."""
@@ -84,7 +89,9 @@ class FixedRate(MainOperations):
         super().__init__(workload)
         self._series = (_Series(f, write, 1, rate), _Series(READ, read, WRITES_PER_READ, rate))
         self._thread_of: dict[int | str, int] = {}  # by process, of open operations
-        self._ranks: dict[int, tuple[int, int]] = {}  # by thread; the lowest is next
+        # The writers and the readers that have worked before and wait now, sorted by rank. The lowest is next.
+        self._idle: tuple[list[tuple[_Rank, int]], ...] = ([], [])
+        self._next_new = [0, 1]  # the first writer and the first reader that have not worked yet
 
     def next(self, ctx: Context) -> Op | Pending:
         """Return the oldest operation that is due and has a free client, or else a hint when the next one is due."""
@@ -93,9 +100,23 @@ class FixedRate(MainOperations):
         for series in sorted(self._series, key=lambda series: series.due):
             if series.due > ctx.time:
                 return later(ctx, series.due)
-            if free := _free_clients(ctx, read=series.f == READ):
-                return self._begin(ctx, series, min(free, key=lambda each: self._ranks.get(each, (_NEW, each))))
+            if (thread := self._take_client(ctx, read=series.f == READ)) is not None:
+                return self._begin(ctx, series, thread)
         return PENDING
+
+    def _take_client(self, ctx: Context, *, read: bool) -> int | None:
+        """Take the free client that is next to read, or to write. Of equals, it has been free for longest."""
+        idle = self._idle[read]
+        for _, equals in groupby(idle, key=itemgetter(0)):
+            if free := [entry for entry in equals if entry[1] in reversed(ctx.free)]:  # the reserve comes first there
+                chosen = free[0] if len(free) == 1 else min(free, key=lambda entry: ctx.free.index(entry[1]))
+                del idle[bisect_left(idle, chosen)]
+                return chosen[1]
+        new = self._next_new[read]
+        if new in ctx.free:
+            self._next_new[read] = next(each for each in count(new + 1) if is_reader(each) == read)
+            return new
+        return min((each for each in ctx.free if isinstance(each, int) and is_reader(each) == read), default=None)
 
     def _begin(self, ctx: Context, series: _Series, thread: int) -> Op:
         modes = self._draw_modes(self._stream(ctx, f"modes {series.f}"), series.f)
@@ -110,10 +131,10 @@ class FixedRate(MainOperations):
         super().update(op)
         if op.type != INVOKE and op.process in self._thread_of:
             thread = self._thread_of.pop(op.process)
-            self._ranks[thread] = (_WORKS, thread) if op.type == OK else (_HAS_FAILED, op.time)
+            rank = (_WORKS, thread) if op.type == OK else (_HAS_FAILED, op.time)
+            insort(self._idle[is_reader(thread)], (rank, thread))
 
 
-def _free_clients(ctx: Context, *, read: bool) -> Sequence[int]:
-    """Return the free threads that read, or those that write. Of two clients, the second one reads."""
-    every = WRITES_PER_READ + 1
-    return [thread for thread in ctx.free if isinstance(thread, int) and (thread % every == 1) == read]
+def is_reader(thread: int | str) -> bool:
+    """Return whether a thread only reads. Of two clients, the second one does."""
+    return isinstance(thread, int) and thread % (WRITES_PER_READ + 1) == 1
