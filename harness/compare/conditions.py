@@ -31,15 +31,15 @@ class _Described(msgspec.Struct):
 
 
 def other_scenarios(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
-    """Return a sentence if the written faults differ, and one if the written operations do."""
-    notes = _only_in(
-        "their scenarios", *({fault for spec in side for fault in _written_faults(spec)} for side in (a, b))
-    )
+    """Return a sentence if the written faults or rates differ, and one if the written operations do."""
+    notes = _only_in("their scenarios", *({step for spec in side for step in _written_steps(spec)} for side in (a, b)))
     of_a, of_b = ({msgspec.json.encode(spec.operations) for spec in side} for side in (a, b))
     return notes + (["The runs differ in the operations of their scenarios."] if of_a != of_b else [])
 
 
-def _written_faults(spec: RunSpec) -> Iterator[str]:
+def _written_steps(spec: RunSpec) -> Iterator[str]:
+    for change in spec.rates:
+        yield f"a rate of {change.rate:g} a second from {duration(change.at)} on"
     if spec.faults is None:
         yield "faults that were drawn from the seed"
     for fault in spec.faults or ():

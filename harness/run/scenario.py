@@ -168,8 +168,8 @@ def scenario_text(scenario: Scenario) -> str:
                 lines.append(f"{name} = {toml_value(time_text(value * SECOND) if option.type is DURATION else value)}")
     if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
         lines.append(f"{MAPPING} = {toml_value(spec.mapping)}  # has the values that are {REMOVED} here")
-    if spec.rates and spec.operations is None:
-        lines += ["", _list("rates", rate_tables(spec.rates))]
+    if rates := rate_tables(spec):
+        lines += ["", _list("rates", rates)]
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
     lines += ["", _list("faults", fault_tables(spec.faults or ()))]

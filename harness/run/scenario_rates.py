@@ -20,8 +20,9 @@ def rate_type(options: RunOptions) -> OptionType:
     return RUN["payments"].type if options.payments else _OF_OPERATIONS
 
 
-def rate_tables(changes: Sequence[RateChange]) -> list[dict[str, Any]]:
-    """Return a table for each change."""
+def rate_tables(spec: RunSpec) -> list[dict[str, Any]]:
+    """Return a table for each change that has an effect. ``shrink`` may have shortened the run, or fixed its load."""
+    changes = [change for change in spec.rates if change.at <= spec.time_limit_ns and spec.operations is None]
     return [{"at": time_text(change.at), "rate": change.rate} for change in changes]
 
 
@@ -40,6 +41,8 @@ def with_rates(spec: RunSpec, tables: Sequence[Mapping[str, Any]], where: str, *
         if missing := [key for key in _KEYS if key not in table]:
             raise UsageError(f"{place}{missing[0]} is missing")
         at = MOMENT.read(table["at"], f"{place}at")
+        if at > spec.time_limit_ns:
+            raise UsageError(f"{place}it comes after the end of the load; raise time-limit, or remove it")
         if changes and at < changes[-1].at:
             raise UsageError(f"{place}it is earlier than the one before it; sort the rates by their times")
         changes.append(RateChange(at, rate_type(spec).read(table["rate"], f"{place}rate")))

@@ -131,7 +131,7 @@ class VariantScenarios:
     def scenario(self, variant: Variant) -> Scenario:
         """Return the scenario of a variant. Raises UsageError if its options do not fit together."""
         original = self._original
-        spec = dataclasses.replace(self._spec_of(variant), operations=original.operations)
+        spec = dataclasses.replace(self._spec_of(variant), operations=original.operations, rates=original.rates)
         if keeps_times(original):
             faults = without_orphans(fault for fault in original.faults or () if fault.kind in variant.kinds)
             timing = {"keeps_times": original.keeps_times, "ends_with_faults": original.ends_with_faults}
