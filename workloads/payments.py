@@ -17,11 +17,12 @@ from quorumquake.checkers.bank.strict_serializability import StrictSerializabili
 from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.payments.checker import AuditChecker
 from quorumquake.checkers.run.stats import Stats
+from quorumquake.checkers.streaming.payments import StreamingPayments
 from quorumquake.cluster.api import TIMESTAMPS, Store
 from quorumquake.cluster.api.errors import BelowSafePoint, TooOld
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, later
-from quorumquake.harness.core.interfaces import PENDING, Checker, Context, WorkloadOption
+from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator, WorkloadOption
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import INVOKE, OK, READ, Op
 from quorumquake.harness.core.rng import Stream
@@ -36,6 +37,7 @@ from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, FixedRate, c
 from quorumquake.workloads.parts.payment_client import GRACE_S, PaymentClient
 from quorumquake.workloads.parts.readback import ReadbackGenerator
 from quorumquake.workloads.parts.setup import write_initial
+from quorumquake.workloads.parts.whole_reads import WholeReads
 
 USUAL_RATE: Final = 20.0  # payments a second
 BALANCE: Final = 1_000_000_000  # of each account at first: ten million of the largest debits
@@ -129,7 +131,7 @@ class Payments(TxnWorkload):
         """Return the accounts that an operation wrote, and those that it asked for."""
         if op.f == "transfer":
             return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
-        return [], op.value["accounts"]
+        return [], list(range(len(self._layout.keys))) if op.is_uncounted else op.value["accounts"]
 
     async def setup(self, store: Store) -> None:
         """Write the initial balances, and return once a read shows all accounts."""
@@ -139,9 +141,11 @@ class Payments(TxnWorkload):
         """Make the client of one process."""
         return PaymentClient(store, self._layout, self._codec, self.options["deadline"])
 
-    def generator(self) -> FixedRate:
-        """Return the payments and the reads."""
-        return FixedRate(self, self.rate, "transfer", self._draw_payment, self._draw_read)
+    def generator(self) -> Generator:
+        """Return the payments and the reads. A disaster may lose accounts, so its run never reads them all."""
+        load = FixedRate(self, self.rate, "transfer", self._draw_payment, self._draw_read)
+        every_s = self.options.get("whole_read_every", 0) if self._rounds is self._all_rounds else 0
+        return WholeReads(load, every_s * SECOND, self.unique) if every_s else load
 
     def _draw_payment(self, number: int, draw: Stream, modes: Mapping[str, Any]) -> dict[str, Any]:
         accounts = self._rounds.accounts(number)
@@ -173,6 +177,11 @@ class Payments(TxnWorkload):
         readbacks = transfer_readbacks(self, history, share if is_open else 0, anomalies if is_open else ())
         readbacks.clients = READBACK_CLIENTS
         return readbacks
+
+    def streaming(self) -> StreamingPayments:
+        """Return a checker that checks the history during the run."""
+        accounts = self.options["accounts"]
+        return StreamingPayments(accounts, accounts * BALANCE)
 
     def checkers(self) -> Sequence[Checker]:
         """Return the checker of the audit, and those of the bank."""

@@ -11,6 +11,7 @@ import msgspec
 
 from quorumquake.harness.core.interfaces import ABSENT
 from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.history.columns import UNCOUNTED_FLAG
 
 # Bits of the field ``flags``.
 FINAL: Final = 1  # a read after all faults were healed
@@ -58,6 +59,7 @@ class _BankReadValue(msgspec.Struct):
     id: _Id
     via: Literal["batch_get", "scan", "reverse-scan", "snapshot", "old-snapshot", "stale"] = "batch_get"
     final: bool = False
+    uncounted: bool = False
     accounts: list[_Natural] | None = None  # None: all
     ts: _Natural | None = None
     read: list[_Record] = []
@@ -114,6 +116,7 @@ class BankEncoder:
 def _encode_read(op: Op, value: _BankReadValue) -> tuple[Sequence[int], Sequence[int]]:
     flags = (
         (FINAL if value.final else 0)
+        | (UNCOUNTED_FLAG if value.uncounted else 0)
         | (OLD_SNAPSHOT if value.via in ("old-snapshot", "stale") else 0)
         | (CORRUPT if value.corrupt else 0)
     )

@@ -8,13 +8,13 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.checkers.arrays import calls_of, distinct, f_code, grouped
+from quorumquake.checkers.arrays import Calls, calls_of, distinct, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import DUE, READBACK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, OK_CODE, UNCOUNTED_FLAG
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
@@ -69,7 +69,7 @@ def outcomes(history: HistoryLike) -> dict[str, Any]:
 
 def by_kind(history: HistoryLike) -> dict[str, dict[str, Any]]:
     """Return for each kind of operation the outcomes, and ``latency_ns`` by outcome."""
-    invocations, completions, kinds = calls_of(history)
+    invocations, completions, kinds = _counted_calls(history)
     found = {}
     for code, name in enumerate(history.f_names):
         own = history.f[invocations] == code
@@ -133,8 +133,18 @@ class Outage(msgspec.Struct, frozen=True):
 
 
 def clients_work(history: HistoryLike) -> Mask:
-    """Mark the entries of the clients, without those that only read commits back after the run."""
-    return (history.process >= 0) & (history.f != f_code(history, READBACK))
+    """Mark the entries of the clients, without the uncounted reads and those that read commits back after the run."""
+    return _counted(history) & (history.process >= 0) & (history.f != f_code(history, READBACK))
+
+
+def _counted(history: HistoryLike) -> Mask:
+    flags = history.fields.get("flags")
+    return np.ones(history.n, bool) if flags is None else flags & UNCOUNTED_FLAG == 0
+
+
+def _counted_calls(history: HistoryLike) -> Calls:
+    calls = calls_of(history)
+    return calls.where(_counted(history)[calls.invoked])
 
 
 def outages(history: HistoryLike, faults: Sequence[InjectedFault]) -> list[Outage]:
@@ -238,7 +248,7 @@ def _by_thread(history: HistoryLike, threads: int) -> list[tuple[int, Longs, Lon
     Process ``p`` belongs to thread ``p % threads``. If ``threads`` is 0, each process is a thread. At a fixed rate,
     all count as one: most of them wait in reserve, and would seem to recover only when they are next needed.
     """
-    invoked, completed, outcome = calls_of(history)
+    invoked, completed, outcome = _counted_calls(history)
     # The outline of a long run has no values, and no fixed rate either.
     first = history.op(int(invoked[0])).value if len(invoked) and isinstance(history, History) else None
     if isinstance(first, dict) and DUE in first:

@@ -335,7 +335,9 @@ class RunOptions:
         needs=DOCKER,
         off="",
     )
-    fail_fast: bool = check_option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
+    fail_fast: bool = check_option(
+        False, FLAG, "Stop the run at the first anomaly; for bank, payments and register.", off=False
+    )
     epoch_size: int | None = check_option(
         None,
         whole_number(10),

@@ -25,6 +25,7 @@ WEAK_READS: Final = (HIGHEST, "read-committed", "read-committed-follower")  # th
 READBACK: Final = "readback"  # the operation that reads a commit back after the run
 FINAL: Final = "final"  # the key that marks an operation of the final phase
 DUE: Final = "due"  # in the value of an operation that comes at a fixed rate: its planned start, in ns of the history
+UNCOUNTED: Final = "uncounted"  # in the value of a read that only the checkers need; it counts in no figure
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
 OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
 CLIENT_SAID: Final = "client_said"  # in ``ext``: the library and the error by which it denied a commit that may show
@@ -90,6 +91,11 @@ class Op(msgspec.Struct, omit_defaults=True):
         Set-ups, reads of old snapshots, and the extra reads that verify acknowledged commits are not.
         """
         return self.process != NEMESIS and self.f not in _IRREGULAR
+
+    @property
+    def is_uncounted(self) -> bool:
+        """Whether this is a read beside the load, which counts in no figure."""
+        return isinstance(self.value, dict) and self.value.get(UNCOUNTED) is True
 
     @property
     def epoch(self) -> int:

@@ -1,4 +1,4 @@
-"""Stops a run at its first anomaly."""
+"""Checks a run while it goes on, to stop it at its first anomaly, or to show that on the live page."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -18,13 +18,15 @@ _POLL_NS: Final = 100 * MILLISECOND
 
 
 class FailFast(Feature):
-    """Checks a history while it is recorded, for ``--fail-fast``."""
+    """Checks a history while it is recorded, for ``--fail-fast`` and the live page. Only the first stops a run."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.fail_fast
+        return spec.fail_fast or (spec.live and _anomalies_stand(spec))
 
     def refuse(self, workload: Workload) -> None:
+        if not self.spec.fail_fast:
+            return
         if not isinstance(workload, StreamsChecks):
             raise UsageError(f"--fail-fast does not work with {self.spec.workload}, which has no streaming checker")
         if self.spec.model:
@@ -38,24 +40,32 @@ class FailFast(Feature):
         if not isinstance(workload, StreamsChecks):
             return False
         self._make_checker = workload.streaming
+        self._has_ended = False  # a checker has crashed or found an anomaly, so it judges nothing after that
+        self.settings.checked_until_ns = 0
         return True
 
     def epoch_observer(self, epoch: int) -> Observer:
         """Return a function that passes each entry of an epoch to a new streaming checker."""
         checker: Streaming | None = self._make_checker()
+        reported: Anomaly | None = None
 
         def call(method: str, *arguments: Any) -> None:
-            nonlocal checker
+            nonlocal checker, reported
             if checker is None or self.run.is_stopping(StopMode.ENOUGH):
                 return
             try:
                 getattr(checker, method)(*arguments)
             except Exception as error:  # noqa: BLE001 (the check after the run decides)
                 checker = None
+                self._has_ended = True
                 self._gave_up = f"--fail-fast gave up: {type(error).__name__}: {error}"
                 return
-            if checker.violation is not None:
-                self._stop_at(checker.violation, epoch)
+            if checker.violation is not None and checker.violation is not reported:
+                reported = checker.violation
+                self._has_ended = True
+                self._stop_at(reported, epoch)
+                if self.spec.live:
+                    self.run.share_anomaly(reported)
 
         def settle() -> None:
             call("settle")
@@ -76,6 +86,8 @@ class FailFast(Feature):
             self._unsettled = {}
             for _, settle in sorted(unsettled.items()):
                 settle()
+            if not self._has_ended:
+                self.settings.checked_until_ns = recorded_until
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         """Start no operation of the main phase after an anomaly, nor while the check is behind.
@@ -87,15 +99,25 @@ class FailFast(Feature):
             is_held = self.run.is_stopping(StopMode.ENOUGH) or ctx.time > self._checked_until + MOST_UNCHECKED_NS
             return later(ctx, ctx.time + _POLL_NS) if is_held else generator.next(ctx)
 
-        return Modified(generator, next_op) if phase == "main" else generator
+        return Modified(generator, next_op) if phase == "main" and self.spec.fail_fast else generator
 
     def on_anomaly(self, anomaly: Anomaly) -> None:
         self._stop_at(anomaly)
 
     def close(self) -> None:
-        if self._gave_up and not self.run.is_stopping(StopMode.ENOUGH):
+        if self._gave_up and self.spec.fail_fast and not self.run.is_stopping(StopMode.ENOUGH):
             self.run.warn(self._gave_up, first=True)
 
     def _stop_at(self, anomaly: Anomaly, epoch: int = 0) -> None:
         where = f" in epoch {epoch}" if epoch else ""
-        self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")
+        if self.spec.fail_fast:
+            self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")
+
+
+def _anomalies_stand(spec: RunSpec) -> bool:
+    """Return whether the final check is sure to blame the cluster for what a streaming checker finds.
+
+    It may blame tikv-client or a driver instead, accept a known anomaly, or ask for a weaker model.
+    """
+    may_blame_library = spec.library is not None or (spec.uses_library and spec.client == "tikv-client")
+    return spec.system_name == "tikv" and not (may_blame_library or spec.accepted or spec.model)

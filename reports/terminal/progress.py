@@ -65,7 +65,7 @@ class LiveLine(Watcher):
         self._step = ""
         if op.process == NEMESIS:
             self._observe_nemesis(op)
-        elif not op.is_between_epochs:
+        elif not op.is_between_epochs and not op.is_uncounted:
             self.counts[op.type] += 1
             if op.type == INVOKE:  # the main phase may go on after healing, and after its time limit
                 is_last = op.is_final or op.f == READBACK

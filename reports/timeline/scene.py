@@ -9,6 +9,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import f_code
 from quorumquake.checkers.incidents.raft_scope import raft_scope
+from quorumquake.checkers.run.stats import clients_work
 from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import READBACK
@@ -67,9 +68,13 @@ class Scene:
         nemesis = [op if self.timed else op.replace(time=op.index) for op in history.nemesis_ops()]
         self.faults = read_faults(nemesis, self.end + self.origin)
         self.notes: list[str] = []
-        if readbacks := int((history.f[find_invocations(history)] == f_code(history, READBACK)).sum()):
+        invoked = find_invocations(history)
+        if readbacks := int((history.f[invoked] == f_code(history, READBACK)).sum()):
             extra = count(readbacks, "operation")
             self.notes.append(f"The timeline's count includes {extra} for reading commits back; the totals do not.")
+        if uncounted := int((~clients_work(history)[invoked]).sum()) - readbacks:
+            extra = count(uncounted, "read")
+            self.notes.append(f"The timeline's count includes {extra} of all accounts; the totals do not.")
         self._incidents = [(incident, self._find(incident.ops[:_OPS])) for incident in results.incidents[:_INCIDENTS]]
         anomalies = results.anomalies()
         leading = [

@@ -272,7 +272,6 @@ def test_the_clients_follow_from_the_rate_and_the_deadline():
     [
         ("bank", {}, {"payments": 5}, "--payments"),
         ("payments", {}, {"payments": 0}, "payments"),
-        ("payments", {}, {"fail_fast": True}, "--fail-fast"),
         ("payments", {"accounts": 39}, {}, "40 accounts"),
         ("payments", {"accounts": 10**9}, {}, "accounts"),
         ("payments", {"deadline": 9}, {}, "deadline"),

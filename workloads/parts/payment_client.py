@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import Unavailable
 from quorumquake.cluster.api.store import has_deadlines
-from quorumquake.harness.core.op import DUE, Op
+from quorumquake.harness.core.op import DUE, UNCOUNTED, Op
 from quorumquake.workloads.parts.bank_client import BankClient
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec
 from quorumquake.workloads.parts.client import TxnClient
@@ -26,7 +26,7 @@ _EVIDENCE: Final = re.compile(rb'\{"transfer":([1-9]\d{0,17}),"change":(-?[1-9]\
 
 
 class PaymentClient(BankClient):
-    """Carries out the operations of one process. All that have a planned start give up after ``deadline_s``."""
+    """Carries out the operations of one process. Those of the main phase give up after ``deadline_s``."""
 
     def __init__(self, store: Store, layout: AccountKeys, codec: RecordCodec, deadline_s: int) -> None:
         super().__init__(store, layout, codec)
@@ -52,7 +52,7 @@ class PaymentClient(BankClient):
             self._idle.cancel()
 
     async def _perform(self, _: TxnClient, f: str, value: Any) -> None:
-        if DUE not in value:
+        if DUE not in value and UNCOUNTED not in value:
             await super()._perform(self, f, value)
             return
         self._give_up_after(self._deadline_s)
@@ -79,8 +79,15 @@ class PaymentClient(BankClient):
         if "start" in value:
             await self._read_page(value)
             return
-        keys = [self._layout.keys[account] for account in value["accounts"]]
-        found = await self.read(lambda txn: txn.batch_get(keys))
+        keys = [self._layout.keys[each] for each in value["accounts"]] if "accounts" in value else self._layout.keys
+
+        async def get(txn: Txn | Snapshot) -> dict[bytes, bytes]:
+            found: dict[bytes, bytes] = {}
+            for first in range(0, len(keys), SCAN_KEYS):
+                found |= await txn.batch_get(keys[first : first + SCAN_KEYS])
+            return found
+
+        found = await self.read(get)
         value["ts"] = self.notes.get("start_ts")
         self._note_read(value, found.items())
 
