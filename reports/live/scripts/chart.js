@@ -170,7 +170,7 @@ export class LiveChart {
   /** @param {number} height */
   #drawLatency(height) {
     const { first, p99_ms } = this.snapshot.load;
-    const y = this.#row("Latency", height, ["muted", "p99 of each second"]);
+    const y = this.#row("Latency", height, ["muted", "p99 of the successes in each second"]);
     const powers = p99_ms.flatMap((ms) => (ms ? [Math.log10(ms)] : []));
     const low = Math.floor(Math.min(1, ...powers));
     const high = Math.ceil(Math.max(low + 2, ...powers));

@@ -47,7 +47,8 @@ export function showCluster(snapshot, takesOrders, chosen) {
     if (typeof leads === "number")
       lines.push(having(element("span", "share"), { style: `--share: ${leads / mostLeaders}` }));
     lines.push(element("span", "states", ...statesOf(node, snapshot.now)));
-    return tile(node.name, node.ours === "running" || !node.ours ? "" : "down", ...lines);
+    const isDown = node.ours !== "running" && node.ours !== "";
+    return tile(node.name, `${node.role === "pd" ? "pd" : ""} ${isDown ? "down" : ""}`, ...lines);
   }
 
   const hasZones = nodes.some((node) => node.zone);

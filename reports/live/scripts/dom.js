@@ -46,7 +46,7 @@ export function field(name) {
   return /** @type {HTMLInputElement} */ (part(name));
 }
 
-/** Return a term and its value, for a list of them. @param {string} name @param {string} value */
+/** Return a term and its value, for a list of them. @param {string} name @param {string | Node} value */
 export function pair(name, value, className = "") {
   return element("div", className, element("dt", "", name), element("dd", "", value));
 }

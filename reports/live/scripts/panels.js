@@ -74,11 +74,12 @@ export function showFacts({ checked_until, totals, pd, too_little }, { result, t
   const checked =
     checked_until === null ? "only at the end" : `up to ${clock(checked_until)}; the verdict comes at the end`;
   const [ok, failed, info] = ["ok", "failed", "info"].map((name) => (totals[name] ?? 0).toLocaleString("en"));
+  const addresses = pd.flatMap((address, place) => (place ? [",", element("wbr", ""), address] : [address]));
   fill(
     "facts",
     ...(result ? [] : [pair("History checked", checked)]),
     pair("So far", `${ok} succeeded, ${failed} failed, ${info} in doubt`),
-    ...(pd.length && !result ? [pair("PD", pd.join(","), "addresses")] : []),
+    ...(pd.length && !result ? [pair("PD", element("span", "", ...addresses), "addresses")] : []),
     ...(too_little && takes_orders ? [pair("Too little for a verdict", too_little, "too-little")] : []),
   );
   fill("too-little", too_little && `If you end the lab now, it gets no verdict: ${too_little}`);

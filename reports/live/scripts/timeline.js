@@ -42,7 +42,7 @@ function showFigures({ load, now, regions, more_regions }) {
     pair("succeeded/s", ok),
     pair("failed/s", failed, load.failed[last] ? "x-fail" : ""),
     pair("in doubt/s", info, load.info[last] ? "x-info" : ""),
-    pair("p99", latency(load.p99_ms[last])),
+    pair("p99 of successes", latency(load.p99_ms[last])),
     ...(regions.length
       ? [
           pair(
