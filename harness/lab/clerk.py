@@ -69,11 +69,6 @@ class Clerk:
         self._answers: dict[str, Future[Answer]] = {}
         self._waits: dict[asyncio.Task[None], Future[Answer]] = {}
 
-    @property
-    def is_open(self) -> bool:
-        """Whether it takes orders."""
-        return self._desk.is_open
-
     def next(self, ctx: Context) -> NextOp:
         """Take the orders, and return the next operation of the load or of a fault."""
         if not self.has_begun:
@@ -146,12 +141,9 @@ class Clerk:
         guards, others = self._guards, self.experiment.under_way()
         fault = replace(guards.read_fault(order.fault, self._soon, self._last_stop), id=self.experiment.next_id)
         seen = guards.preview(fault, others)
-        if lost := guards.lost_majorities(seen, others):
-            if not self._run.features.spec.cluster_choice.owned:
-                raise UsageError(f"this would leave {lost} without a majority, which no order may do to your cluster")
-            if not order.confirmed:
-                answer.set_result(Answer("confirm", f"This leaves {lost} without a majority. Go on?"))
-                return
+        if (lost := guards.lost_majorities(seen, others)) and not order.confirmed:
+            answer.set_result(Answer("confirm", f"This leaves {lost} without a majority. Go on?"))
+            return
         self.experiment.inject(Step(fault, seen, answer, has_end=fault.stop < self._last_stop))
 
     def _set_rate(self, rate: float) -> Answer:

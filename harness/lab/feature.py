@@ -8,7 +8,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.run.coverage import Coverage, Shown
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interfaces import Generator, Workload
@@ -91,8 +90,6 @@ class Lab(Feature):
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
         due = 0.0
         while True:
-            if self.run.watch:  # the guards need the voters of the regions
-                await self.run.watch.refresh()
             if self._clerk and time.monotonic() >= due:
                 with contextlib.suppress(EnvironmentFailure):  # the last version reports it
                     scenario = self._clerk.experiment.scenario(self.spec, self.settings.rate.changes, self._clerk.now)
@@ -141,16 +138,7 @@ class Lab(Feature):
         ]
         return replace(
             snapshot,
-            speed=self.spec.speed or 1.0,
             limit=(clerk.origin + clerk.end) / SECOND,
-            too_little=self._too_little(snapshot) if clerk.is_open else "",
             faults=[replace(fault, until=ends.get(fault.id)) for fault in snapshot.faults],
             marks=sorted([*snapshot.marks, *marks], key=lambda mark: mark.time),
         )
-
-    def _too_little(self, snapshot: Snapshot) -> str:
-        """Return what the checker of coverage would say of the main phase so far."""
-        totals = snapshot.totals
-        span = [0, round(snapshot.now * SECOND)]
-        shown = Shown(totals.get("ok", 0), 0, sum(totals.values()), totals.get("info", 0), span, overlapped=True)
-        return Coverage(self.run.workload.MINIMUMS["main"]).judge(shown, []).note

@@ -13,7 +13,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.op import WAIT_FOR
 from quorumquake.harness.core.planned import Order, PlannedFault, Wait
-from quorumquake.harness.core.text import count, length, listed
+from quorumquake.harness.core.text import count, length
 from quorumquake.harness.drill.majorities import raft_groups, without_writes
 from quorumquake.harness.feature import Run
 from quorumquake.harness.lab.menu import LONGEST_ON_HOSTS_NS, allows_clients, forms_of, from_form
@@ -120,7 +120,8 @@ class Guards:
 
     def lost_majorities(self, fault: ActiveFault, others: Sequence[ActiveFault]) -> str:
         """Return in words which groups lose their majority by this fault; empty if none does."""
-        regions = self._run.watch.regions if self._run.watch else []
+        watch = self._run.features.settings.live_watch
+        regions = watch.regions if watch else []
         groups = raft_groups(self._topology.pds, regions) | ({} if regions else {-1: self._topology.stores})
 
         def without_majority(faults: Sequence[ActiveFault]) -> set[int]:
@@ -129,7 +130,10 @@ class Guards:
 
         lost = without_majority([*others, fault]) - without_majority(others)
         of_stores = count(len(lost - {PD_GROUP}), "region") if regions else "the stores"
-        return listed(["PD"] * (PD_GROUP in lost) + [of_stores] * bool(lost - {PD_GROUP})) if lost else ""
+        words = " and ".join(["PD"] * (PD_GROUP in lost) + [of_stores] * bool(lost - {PD_GROUP}))
+        if lost and self._hosts and not self._hosts.hosts_file.majority:
+            raise UsageError(f"this would leave {words} without a majority, which the hosts file does not allow")
+        return words
 
     def read_wait(self, table: Mapping[str, Any]) -> Wait:
         """Return the completed wait of an order."""

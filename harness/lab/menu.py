@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorumquake.cluster.api import CLIENTS, Cluster
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import FLAG
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import UsageError
@@ -16,6 +17,7 @@ from quorumquake.harness.history.fault_table import OUTAGE_KINDS, kind_row, neme
 from quorumquake.harness.records.lab import Form, FormField
 from quorumquake.nemesis.fault import Fault, LastingFault, Parameter
 from quorumquake.nemesis.membership_faults import RollingRestart
+from quorumquake.nemesis.own_faults import OWN
 from quorumquake.nemesis.registry import FAULTS, is_own, names_of, why_no_fault
 from quorumquake.nemesis.situation import PD, TIKV, Topology
 
@@ -58,12 +60,17 @@ def why_not_allowed(kind: str, options: RunOptions) -> str:
 def forms_of(options: RunOptions, cluster: Cluster, topology: Topology) -> list[Form]:
     """Return a form for each kind of fault, and for the named ones of a hosts file."""
     capabilities, servers = cluster.capabilities(), topology.servers
+    hosts = facilities_of(cluster).hosts
     forms = []
     for kind in (*filter(is_own, options.nemesis), *FAULTS):
         fault = FAULTS[kind]
         lasts = isinstance(fault, LastingFault)
         of_options = why_not_allowed(kind, options)
         of_cluster = why_no_fault(kind, capabilities) or fault.why_impossible(topology)
+        if not of_cluster and fault.max_count(topology) == 0:
+            of_cluster = "the keys and regions of this workload leave no room for it"
+        if hosts and is_own(kind) and not hosts.hosts_file.faults[kind.removeprefix(OWN)].stop:
+            of_options = "it has no stop command, so the lab could not heal it"
         on_link = bool(servers[1:]) and _takes(fault, "to", {"on": servers[0], "to": servers[1]}, topology)
         form = Form(
             kind,

@@ -7,11 +7,12 @@ from typing import Any, Final
 from quorumquake.harness.config.options import RUN, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import defaults_of, spec_of
-from quorumquake.workloads.parts.registry import workload_options
+from quorumquake.workloads.parts.registry import options_in_file
 from quorumquake.workloads.payments import Payments
 
 LONGEST_S: Final = 4 * 3600.0
 WHOLE_READ_S: Final = 10
+_WHOLE_READ: Final = "whole_read_every"
 _MOST_RATE: Final = 1000.0  # as for --max-rate
 
 
@@ -22,12 +23,12 @@ def lab_spec(workload: str | None, typed: Mapping[str, Any], file: Mapping[str, 
         UsageError: a name or a value is wrong.
     """
     workload = workload or Payments.name
-    usual: dict[str, Any] = {"time-limit": LONGEST_S} | ({} if "hosts" in {**file, **typed} else {"nemesis": ()})
-    file = usual | {name: value for name, value in file.items() if name not in usual}  # those are for other runs
-    if workload == Payments.name and "whole_read_every" in workload_options(workload, {}):
-        typed = {**typed, "workload-opt": {"whole_read_every": WHOLE_READ_S, **typed.get("workload-opt", {})}}
-    given = {**file, **typed}
     is_fixed = workload == Payments.name
+    # The file's length and faults are for other runs. With a hosts file, the command must name the faults.
+    file = {**file, "time-limit": LONGEST_S, "nemesis": None if {**file, **typed}.get("hosts") else ()}
+    if is_fixed:
+        file["workload-opt"] = {_WHOLE_READ: WHOLE_READ_S, **options_in_file(workload, file.get("workload-opt", {}))}
+    given = {**file, **typed}
     rate = given.get("payments" if is_fixed else "rate", defaults_of(workload, given).get("payments"))
     rate = RUN["rate"].default if rate is None else rate
     if isinstance(rate, str) or not 1 <= rate <= _MOST_RATE:

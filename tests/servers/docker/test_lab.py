@@ -1,0 +1,50 @@
+"""A lab on the stand-in in Docker, with orders from another terminal."""
+
+import pytest
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.history.run_folder import open_entries
+from quorumquake.harness.run.scenario import read_scenario
+from tests.support.docker.shell import SUBNET, cleaning, wait_until
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture
+def lab(shell, tmp_path, monkeypatch):
+    (tmp_path / "private").mkdir(0o700)
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "private"))
+    small = ("--pd", "1", "--subnet", SUBNET, "--payments", "5", "--workload-opt", "regions=2")
+    process = shell.start("lab", "--cluster", "docker", *small, *shell.images)
+    order(shell, "wait")
+    return process
+
+
+def order(shell, *words, code=ExitCode.VALID):
+    done = shell.run("lab", *words)
+    assert done.returncode == code, done.stdout + done.stderr
+
+
+def test_faults_overlap_and_the_end_heals_them(shell, lab):
+    order(shell, "inject", "kill", "--on", "kv1")
+    order(shell, "inject", "pause", "--on", "kv2", code=ExitCode.USAGE)  # it would take a majority away
+    order(shell, "inject", "partition", "--on", "kv2", "--to", "pd1")
+    order(shell, "heal", "1")
+    shell.run("lab", "end")
+    _, err = lab.communicate(timeout=300)
+    assert lab.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), err
+    assert [each["checker"] for each in shell.results()["verdicts"] if each["valid"] is not True] in ([], ["coverage"])
+    kill, partition = read_scenario(shell.newest().scenario, {}).spec.faults
+    assert kill.start < partition.start < kill.stop < partition.stop
+    assert (open_entries(shell.newest().journal), shell.clusters()) == ([], [])
+
+
+@cleaning
+def test_a_killed_lab_still_checks_and_leaves_nothing_after_clean(shell, lab):
+    order(shell, "inject", "partition", "--on", "kv1")
+    wait_until(lambda: "partition" in shell.newest().scenario.read_text(), lab)
+    lab.kill()
+    lab.wait()
+    assert shell.run("check", "runs/latest").returncode == ExitCode.UNKNOWN
+    assert shell.run("cluster", "clean").returncode == ExitCode.VALID
+    assert shell.clusters() == []
