@@ -174,4 +174,5 @@ class RecentLoad:
 
 def _is_load(op: Op) -> bool:
     """Whether an invocation belongs to the load, and not to a check or to the upkeep of epochs."""
-    return not (op.f == READBACK or op.is_between_epochs or op.is_final or PART in (op.ext or ()))
+    is_of_epochs = op.is_between_epochs or PART in (op.ext or ())
+    return not (op.f == READBACK or op.is_final or op.is_uncounted or is_of_epochs)

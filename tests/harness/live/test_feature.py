@@ -25,7 +25,7 @@ from tests.support.live import Strict, recorded, written
 pytestmark = pytest.mark.long
 
 WITH_A_WAIT = """[
-  { name = "first", at = "2s", for = "25s", kind = "kill", on = "kv1" },
+  { name = "first", at = "2.13s", for = "25s", kind = "kill", on = "kv1" },
   { with = "first", wait_for = { state = "leaders-left", on = "kv1" }, for = "2s", kind = "pause", on = "kv2" },
 ]"""
 SPECS = {
