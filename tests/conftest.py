@@ -22,6 +22,7 @@ from quorumquake.reports.figures.plots import NO_FIGURES
 
 pytest_plugins = [
     "tests.support.beds",
+    "tests.support.labs",
     "tests.support.needs",
     "tests.support.nonsense",
     "tests.support.properties",

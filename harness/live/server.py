@@ -38,7 +38,7 @@ def with_page(
     port: int = 0,
     metrics: tuple[str, int] | None = None,
     orders: Orders | None = None,
-    idle_step: str = "preparing the next run or the result",
+    idle_step: str = "no run is being recorded now; the terminal shows the progress",
 ) -> ExitCode:
     """Carry out a command while the page shows its runs, and return its exit code.
 
@@ -90,13 +90,18 @@ def _listen(host: str, port: int, option: str) -> socket.socket:
 
 
 class _Connection(H11Protocol):
-    """Closes a connection beyond the limit. With ``limit_concurrency``, uvicorn would keep a silent one open."""
+    """Drops a connection beyond the limit, and a slow one at the end. uvicorn's own limits would keep both open."""
 
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:
         super().connection_made(transport)
         if len(self.connections) > MOST_CONNECTIONS:
             transport.abort()
+
+    @override
+    def shutdown(self) -> None:
+        super().shutdown()
+        self.loop.call_later(_SHUTDOWN_S, self.transport.abort)
 
 
 @contextlib.contextmanager
@@ -112,7 +117,6 @@ def _serving(app: ASGIApp, listener: socket.socket) -> Iterator[None]:
         access_log=False,
         proxy_headers=False,
         server_header=False,
-        timeout_graceful_shutdown=_SHUTDOWN_S,
     )
     config.load()  # in this thread, because a check may fork while another thread imports
     server = uvicorn.Server(config)
