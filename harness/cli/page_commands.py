@@ -1,5 +1,7 @@
 """The commands that serve the live page: ``lab``, and any command with ``--watch``."""
 
+import os
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -23,6 +25,8 @@ def start(workload: str | None, typed: dict[str, Any], config: Path | None) -> E
     of_run = {name: value for name, value in typed.items() if name not in LAB_PAGE}
 
     def carry_out(plan: Plan, address: Address) -> ExitCode:
+        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # not under nohup
+            signal.signal(signal.SIGHUP, _hang_up)
         say(f"the lab is at {address.url}")
         say("order faults there, or with `quorumquake lab inject`; Ctrl-C ends the lab")
         finished = run_and_print(plan, output_of({**file, **typed}))
@@ -32,6 +36,12 @@ def start(workload: str | None, typed: dict[str, Any], config: Path | None) -> E
 
     page = {name: typed[name] for name in LAB_PAGE if name in typed}
     return run_lab(lab_spec(workload, of_run, file), carry_out, **page)
+
+
+def _hang_up(*_: object) -> None:
+    """End the lab in order if its terminal closes, as when SSH breaks. The shell may repeat the signal."""
+    signal.signal(signal.SIGHUP, lambda *_: None)
+    os.kill(os.getpid(), signal.SIGTERM)
 
 
 def watch(command: Callable[[], ExitCode], out: Path, port: int) -> ExitCode:

@@ -66,7 +66,7 @@ SHORT_HELP: Final = {
         {"--cluster": "Simulated, in Docker, or running.", "--nemesis": "Further faults to prepare."},
     ),
     "lab inject": ShortHelp(
-        ("lab inject kill --on kv1 --for 30s", "lab inject partition --on kv1 --to pd direction=out"),
+        ("lab inject kill --on kv1 --for 30s", "lab inject partition --on kv1 --to pds direction=out"),
         ("--on", "--to", "--for", "--yes", "--port"),
     ),
     "lab heal": ShortHelp(("lab heal", "lab heal 2"), ("--port",)),

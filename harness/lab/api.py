@@ -95,7 +95,7 @@ class Lab:
             with contextlib.suppress(QuorumquakeError):  # that must not hide this error; the lab heals all at its end
                 self.heal(fault_id)
             raise
-        with contextlib.suppress(UsageError):  # it has ended by itself, or by another order
+        with contextlib.suppress(UsageError):  # the lab is ending, and heals it
             self.heal(fault_id)
 
     def heal(self, fault_id: int | None = None) -> None:

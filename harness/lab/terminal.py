@@ -26,8 +26,6 @@ def give(order: LabOrder, port: int | None) -> ExitCode:
         _require_agreement(answer.text)
         answer = client.send(address, msgspec.structs.replace(order, confirmed=True))
     show(answer.text)
-    if isinstance(order, Inject) and answer.id is not None and "for" not in order.fault:
-        say(f"its ID is {answer.id}")
     return ExitCode.VALID
 
 
@@ -74,7 +72,8 @@ def _outcome(view: View) -> list[str]:
     if not (result := view.result):
         return [f"{view.phase}: {view.step}"]
     scenario = [f"scenario: {result.scenario}"] if result.scenario else []
-    return [f"{result.verdict}: {result.headline}", f"run: {result.folder}", *scenario]
+    verdict = "Anomaly found: " if result.verdict == "invalid" else ""  # only that headline lacks its verdict
+    return [verdict + result.headline, f"run: {result.folder}", *scenario]
 
 
 def _lines(run: Snapshot, served_at: float) -> Iterator[str]:

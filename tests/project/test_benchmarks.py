@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.records.results import Results
+from tests.support.needs import need_program
 
 BENCHMARKS = Path(__file__).resolve().parents[2] / "benchmarks"
 NEEDS_A_CLUSTER = {
@@ -55,6 +56,13 @@ def test_a_benchmark_gets_the_right_verdict(name, arguments):
     command = [sys.executable, str(BENCHMARKS / f"{name}.py"), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.testbed(name="chromium")
+@pytest.mark.parametrize("arguments", [["--seconds", "2"], ["--long", "--minutes", "2"]], ids=" ".join)
+def test_the_benchmark_of_the_lab_runs(arguments, own_labs):
+    need_program("chromium")
+    test_a_benchmark_gets_the_right_verdict("bench_lab", [*arguments, "--tries", "1"])
 
 
 @pytest.fixture
@@ -110,6 +118,7 @@ def test_a_run_that_is_unknown_fails_the_benchmark(benchmark_module):
 def test_no_benchmark_is_left_out():
     assert {path.stem for path in BENCHMARKS.glob("bench_*.py")} == {
         *SMALL,
+        "bench_lab",
         "bench_reading",
         "bench_report",
         *NEEDS_A_CLUSTER,

@@ -114,11 +114,12 @@ def test_a_planted_bug_shows_while_the_lab_runs_and_an_open_page_gets_the_verdic
 
 
 @pytest.mark.long
-def test_ctrl_c_heals_and_gives_a_verdict(own_labs):
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])
+def test_ctrl_c_or_a_closed_terminal_heals_and_gives_a_verdict(own_labs, number):
     with serving(*LAB) as (process, address):
         snapshot(address, lambda run: run.now > 20 and not run.too_little)
         assert order("inject kill --on kv1").returncode == ExitCode.VALID
-        process.send_signal(signal.SIGINT)
+        process.send_signal(number)
         out, err = process.communicate(timeout=PATIENCE_S)
     assert process.returncode == ExitCode.VALID, out + err
     assert "--scenario" in out + err

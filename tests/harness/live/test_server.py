@@ -25,6 +25,7 @@ from quorumquake.harness.records.lab import Answer, Heal, Menu
 from quorumquake.harness.records.live import Snapshot
 from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announcement, Announcer
 from tests.support.labs import http_client, until
+from tests.support.needs import need_program
 
 HEAL = b'{"order": "heal"}'
 DATA = (("GET", "/api/view"), ("GET", "/api/menu"), ("POST", "/api/order"), ("POST", "/api/end"))
@@ -191,6 +192,25 @@ def test_only_the_reports_of_listed_runs_are_served_and_in_a_sandbox(serve, tmp_
         for path in (f"{key}/spec.json", f"{key[::-1]}/report.html", "%2e%2e/report.html"):
             assert http.get(f"/reports/{path}").status_code == 404
         assert http.post("/api/order", content=HEAL, headers={"Authorization": f"Bearer {key}"}).status_code == 401
+
+
+@pytest.mark.testbed(name="chromium")
+def test_the_script_of_a_report_cannot_read_the_token_of_the_page_that_opened_it(serve, tmp_path):
+    from tests.reports.browser import launch
+
+    script = "try { document.title = opener.location.hash } catch (error) { document.title = error.name }"
+    stored_run(tmp_path, report=f"<script>{script}</script>")
+
+    @serve
+    def _(address, http):
+        (listed,) = until(lambda: client.view_of(address).earlier)
+        with launch(need_program("chromium")) as browser:
+            page = browser.new_page()
+            page.goto(address.url)
+            with page.expect_popup() as opened:
+                page.evaluate("report => { open(report) }", listed.report)
+            opened.value.wait_for_load_state()
+            assert opened.value.title() == "SecurityError"
 
 
 @pytest.mark.long
