@@ -39,7 +39,9 @@ _REQUIRED: Final = (  # click and msgspec are imported by now
     "pandas",
     "rich",
     "scipy",
+    "starlette",
     "time_machine",
+    "uvicorn",
     "uvloop",
 )
 _DEEP_STORES: Final = 4
