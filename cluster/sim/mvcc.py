@@ -79,7 +79,7 @@ class MvccSnapshot(Struct, frozen=True):
 class Mvcc:
     """The column families of one replica of a region. Only the methods of this class may change them."""
 
-    __slots__ = ("_journal", "_keys", "default", "lock", "write")
+    __slots__ = ("_copy", "_journal", "_keys", "default", "lock", "write")
 
     def __init__(self) -> None:
         self.default: dict[tuple[bytes, int], bytes] = {}
@@ -87,6 +87,7 @@ class Mvcc:
         self.write: dict[bytes, list[WriteRecord]] = {}
         self._keys: list[bytes] = []  # sorted keys of ``write``; a key that was only locked has an empty list there
         self._journal: list[tuple[int, Any, Any, Any]] = []
+        self._copy: MvccSnapshot | None = None  # until the next change
 
     # Reading.
 
@@ -156,6 +157,7 @@ class Mvcc:
 
     def apply(self, batch: Batch) -> None:
         """Apply all changes of a batch."""
+        self._copy = None
         journal = self._journal
         for family, key, value in batch:
             if family == WRITE:
@@ -212,6 +214,7 @@ class Mvcc:
 
     def collect_garbage(self, safe_point: int) -> None:
         """Remove what no snapshot at or after ``safe_point`` shows. Everything must be flushed; so is this change."""
+        self._copy = None
         for key, records in self.write.items():
             end = bisect_right(records, safe_point, key=_COMMIT_TS)
             records[:end] = [record for record in self._needed(key, records[:end], ()) if record.kind == "put"]
@@ -221,6 +224,7 @@ class Mvcc:
 
         It does not flush, so it also keeps what must be visible after ``lose_unflushed``.
         """
+        self._copy = None
         limits: dict[bytes, int] = {}
         for family, key, _, commit_ts in self._journal:
             if family == WRITE:
@@ -252,6 +256,7 @@ class Mvcc:
 
     def lose_unflushed(self) -> None:
         """Return to the state of the last flush."""
+        self._copy = None
         journal, self._journal = self._journal, []
         for family, key, previous, commit_ts in reversed(journal):
             if family == WRITE:
@@ -272,14 +277,16 @@ class Mvcc:
             records[place] = previous
 
     def snapshot(self) -> MvccSnapshot:
-        """Return a copy of the data."""
-        return MvccSnapshot(
-            dict(self.default), dict(self.lock), {key: tuple(records) for key, records in self.write.items()}
-        )
+        """Return a copy of the data. A leader may send one for each of many late replies, so they share it."""
+        if self._copy is None:
+            write = {key: tuple(records) for key, records in self.write.items()}
+            self._copy = MvccSnapshot(dict(self.default), dict(self.lock), write)
+        return self._copy
 
     def restore(self, snapshot: MvccSnapshot) -> None:
         """Replace the data by a snapshot, and flush."""
         self.flush()
+        self._copy = None
         self.default = dict(snapshot.default)
         self.lock = dict(snapshot.lock)
         self.write = {key: list(records) for key, records in snapshot.write.items()}

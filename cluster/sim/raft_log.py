@@ -33,6 +33,8 @@ class RaftLog:
         self._durable: list[RaftEntry] = []
         self._durable_hard_state: tuple[int, str | None] = (base_term, None)
         self._records: deque[list[RaftEntry] | tuple[int, str | None]] = deque()  # written, not yet synced
+        # The position and the first index of those records that no later one replaces entirely. Both ascend.
+        self._firsts: deque[tuple[int, int]] = deque()
         self.position = 0
 
     # Reading.
@@ -92,6 +94,9 @@ class RaftLog:
         last = entries[-1]
         self.last_index, self.last_term = last.index, last.term
         self._records.append(entries)
+        while self._firsts and self._firsts[-1][1] >= first:
+            self._firsts.pop()
+        self._firsts.append((self.position, first))
         self.position += 1
 
     def persist(self, position: int) -> None:
@@ -103,11 +108,11 @@ class RaftLog:
                 self._durable_hard_state = record
             else:
                 self._persist_entries(record)
+        firsts = self._firsts
+        while firsts and firsts[0][0] < position:
+            firsts.popleft()
         stable = self.base_index + len(self._durable)
-        for record in records:
-            if isinstance(record, list):
-                stable = min(stable, record[0].index - 1)
-        self.stable = stable
+        self.stable = min(stable, firsts[0][1] - 1) if firsts else stable
 
     def _persist_entries(self, entries: Sequence[RaftEntry]) -> None:
         keep = entries[0].index - self.base_index - 1
@@ -138,6 +143,7 @@ class RaftLog:
         self.term = max(self.term, term)
         self._durable_hard_state = (self.term, self.vote)
         self._records.clear()
+        self._firsts.clear()
 
     def lose_unsynced(self, flushed: int) -> None:
         """Return to the durable state after a kill.
@@ -152,3 +158,4 @@ class RaftLog:
         self.last_index = self.stable = self.base_index + len(self._entries)
         self.last_term = self._entries[-1].term if self._entries else self.base_term
         self._records.clear()
+        self._firsts.clear()

@@ -14,7 +14,7 @@ from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature
 
-WORKLOADS: Final = ("append", "bank", "register", "rw-register")  # others may read far back
+WORKLOADS: Final = ("append", "bank", "payments", "register", "rw-register")  # others may read far back
 ROUND_OPS: Final = 20_000
 ROUND_OPS_PER_THREAD: Final = 200
 ROUND_NS: Final = 60 * SECOND
@@ -29,7 +29,8 @@ class Pruning(Feature):
 
     def join(self) -> bool:
         self._pruner = facilities_of(self.run.cluster).pruner
-        self._round_ops = max(ROUND_OPS, ROUND_OPS_PER_THREAD * self.spec.concurrency)
+        remembering = 0 if self.spec.payments else self.spec.concurrency  # no payment reads at an earlier timestamp
+        self._round_ops = max(ROUND_OPS, ROUND_OPS_PER_THREAD * remembering)
         self._invoked = 0
         self._ok = 0  # since the last round
         self._due = ROUND_NS
@@ -48,7 +49,7 @@ class Pruning(Feature):
         """Free old versions of the simulated cluster, and in a long run closed clients; return False to retry later."""
         pruner = self._pruner
         spec = self.spec
-        is_long = self._invoked >= LONG_RUN
+        is_long = self._invoked >= LONG_RUN and not spec.payments  # a run without epochs keeps its history
         if pruner is None:
             return True
         # A run that collects garbage needs no pruning, and a planted bug may read any version.

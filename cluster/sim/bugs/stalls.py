@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.node import Reply
@@ -112,6 +114,8 @@ SNAPSHOT_ONLY_VALUES: Final = Bug(
 @SNAPSHOT_ONLY_VALUES.replaces(RegionMachine, "snapshot")
 def _drop_other_records(right: Callable[[RegionMachine], RegionSnapshot], machine: RegionMachine) -> RegionSnapshot:
     snapshot = right(machine)
-    for key, records in snapshot.data.write.items():
-        snapshot.data.write[key] = tuple(each for each in records if each.kind in ("put", "delete"))
-    return snapshot
+    write = {
+        key: tuple(each for each in records if each.kind in ("put", "delete"))
+        for key, records in snapshot.data.write.items()
+    }
+    return replace(snapshot, data=replace(snapshot.data, write=write))
