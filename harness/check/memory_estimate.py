@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
 
@@ -182,7 +183,7 @@ def forecast(features: Features) -> str:
     The memory of a run with epochs does not grow.
     """
     spec = features.spec
-    rate = spec.payments * 1.5 if spec.payments else spec.rate  # with a read for two payments
+    rate = _mean_rate(spec) * (1.5 if spec.payments else 1)  # with a read for two payments
     if not rate or spec.operations is not None or not features.settings.why_no_epochs or os.environ.get(OFF):
         return ""
     profile = profile_of(spec.workload)
@@ -194,6 +195,15 @@ def forecast(features: Features) -> str:
 
     room = None if spec.cluster_choice.in_kubernetes else Memory().room()  # the Job has its own memory
     return outlook(f"at {rate:,g} operations a second", need_at, spec.time_limit_s, room)
+
+
+def _mean_rate(spec: RunSpec) -> float:
+    """Return the planned rate on average; 0 if it starts without a limit."""
+    mean = last = spec.first_rate or 0
+    for change in spec.rates if last else ():
+        mean += (change.rate - last) * max(1 - change.at / spec.time_limit_ns, 0)
+        last = change.rate
+    return mean
 
 
 def overhead(room: Room | None) -> int:

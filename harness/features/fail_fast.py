@@ -14,6 +14,7 @@ from quorumquake.harness.feature import Feature, Observer, Phase, StopMode
 
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
+_PER_KEPT_NS: Final = 300_000  # the live page checks less often if a long outage makes a checker keep many operations
 _POLL_NS: Final = 100 * MILLISECOND
 
 
@@ -35,6 +36,7 @@ class FailFast(Feature):
     def join(self) -> bool:
         workload = self.run.workload
         self._checked_until = 0
+        self._every_ns = CHECK_EVERY_NS
         self._unsettled: dict[int, Callable[[], None]] = {}  # settles each epoch that has new completions
         self._gave_up = ""  # a warning, if a streaming checker has crashed
         if not isinstance(workload, StreamsChecks):
@@ -69,6 +71,8 @@ class FailFast(Feature):
 
         def settle() -> None:
             call("settle")
+            if checker is not None and not self.spec.fail_fast:
+                self._every_ns = max(CHECK_EVERY_NS, checker.figures.get("kept", 0) * _PER_KEPT_NS)
 
         def observe(op: Op) -> None:
             if checker is not None:
@@ -80,7 +84,7 @@ class FailFast(Feature):
 
     def tick(self, recorded_until: int) -> None:
         """Every few seconds, make the streaming checkers check the entries that they have buffered."""
-        if recorded_until >= self._checked_until + CHECK_EVERY_NS:
+        if recorded_until >= self._checked_until + self._every_ns:
             self._checked_until = recorded_until
             unsettled = self._unsettled
             self._unsettled = {}
