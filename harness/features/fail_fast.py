@@ -37,7 +37,7 @@ class FailFast(Feature):
         workload = self.run.workload
         self._checked_until = 0
         self._every_ns = CHECK_EVERY_NS
-        self._unsettled: dict[int, Callable[[], None]] = {}  # settles each epoch that has new completions
+        self._unsettled: dict[int, Callable[[], int]] = {}  # by epoch with new completions: settles, says what it keeps
         self._gave_up = ""  # a warning, if a streaming checker has crashed
         if not isinstance(workload, StreamsChecks):
             return False
@@ -69,10 +69,9 @@ class FailFast(Feature):
                 if self.spec.live:
                     self.run.share_anomaly(reported)
 
-        def settle() -> None:
+        def settle() -> int:
             call("settle")
-            if checker is not None and not self.spec.fail_fast:
-                self._every_ns = max(CHECK_EVERY_NS, checker.figures.get("kept", 0) * _PER_KEPT_NS)
+            return checker.figures.get("kept", 0) if checker else 0
 
         def observe(op: Op) -> None:
             if checker is not None:
@@ -88,8 +87,9 @@ class FailFast(Feature):
             self._checked_until = recorded_until
             unsettled = self._unsettled
             self._unsettled = {}
-            for _, settle in sorted(unsettled.items()):
-                settle()
+            kept = sum(settle() for _, settle in sorted(unsettled.items()))
+            if not self.spec.fail_fast:
+                self._every_ns = max(CHECK_EVERY_NS, kept * _PER_KEPT_NS)
             if not self._has_ended:
                 self.settings.checked_until_ns = recorded_until
 
