@@ -71,8 +71,8 @@ class RecentLoad:
 
     def _begin(self, op: Op) -> None:
         due = op.value.get(DUE) if isinstance(op.value, dict) else None
-        is_planned = type(due) is int and 0 <= due <= op.time
-        call = self._calls[op.process] = _Call(op.time, due if is_planned else op.time, self._regions_of(op))
+        due = due if type(due) is int and 0 <= due <= op.time else op.time
+        call = self._calls[op.process] = _Call(op.time, due, self._regions_of(op))
         for region in call.regions:
             self._waiting[region][op.process] = call
 

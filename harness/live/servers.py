@@ -87,7 +87,7 @@ class RecentServers:
         """Return our servers, and those that only PD names. ``struck`` has the states that a disaster has left."""
         watch, states = self._watch, self._stores.states if self._stores else {}
         ours = {each.node: "exited" for each in exits if each.restarted is None and each.cause != "full"}
-        ours |= _held_down(active) | struck
+        ours |= {**_held_down(active), **struck}
         nodes = {
             node.name: Node(node.name, _KV if node.role == "tikv" else node.role, node.zone)
             for node in self._cluster.nodes
