@@ -36,7 +36,6 @@ from quorumquake.harness.core.arrays import Integers, Longs
 from quorumquake.harness.core.interfaces import HistoryLike
 
 _UNKNOWN: Final = -1
-_NEVER: Final = np.iinfo(np.int64).max
 
 
 class Misread(NamedTuple):
@@ -104,15 +103,16 @@ class _CommitTimes(NamedTuple):
         slots = facts.slots
         before = np.arange(len(of_version), dtype=np.int64)
         after = before.copy()
-        forked = {slots.account_of(int(slot)) for slot in facts.version_slot[slots.count :]}
-        ends = [*slots.initial[1:].tolist(), slots.count]
-        for account, (begin, end) in enumerate(zip(slots.initial.tolist(), ends, strict=False)):
-            if account in forked:
-                continue
-            times = of_version[begin:end]
-            before[begin:end] = begin + running_maximum(times)[1]
-            ahead = np.where(times == _UNKNOWN, _NEVER, times)[::-1]
-            after[begin:end] = (end - 1 - running_maximum(-ahead)[1])[::-1]
+        count = slots.count
+        account = np.searchsorted(slots.initial, before[:count], side="right") - 1
+        chained = np.flatnonzero(~np.isin(account, account[facts.version_slot[count:]]))  # not of forked accounts
+        # Each account gets its own range of ranks, so that one pass serves thousands of accounts.
+        times = of_version[:count]
+        rank = np.unique(times, return_inverse=True)[1]
+        base = account * (count + 1)
+        before[chained] = running_maximum(base + rank)[1][chained]
+        ahead = base + np.where(times == _UNKNOWN, count, rank)
+        after[chained] = (count - 1 - running_maximum(-ahead[::-1])[1])[::-1][chained]
         return _CommitTimes(of_version, before, after)
 
 
