@@ -210,7 +210,11 @@ def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int)
 
 def _silences(region: Region, begin: int, end: int, patience: int) -> Iterator[_Silence]:
     marks = np.concatenate(([begin], region.ok_ends[region.ok_ends > begin], [NEVER]))
-    for at in np.flatnonzero((np.diff(marks) >= SHORTEST) & (marks[:-1] < end)).tolist():
+    # Most pauses of a rare operation have no attempt that could be a witness, and need no closer look.
+    is_suspect = region.is_unserved | (region.is_ok & (region.end - region.start > patience))
+    latest_end = np.maximum.accumulate(np.append([-NEVER], region.end[is_suspect]))
+    has_suspect = latest_end[np.searchsorted(region.start[is_suspect], marks[1:])] > marks[:-1]
+    for at in np.flatnonzero((np.diff(marks) >= SHORTEST) & (marks[:-1] < end) & has_suspect).tolist():
         first, last = int(marks[at]), int(marks[at + 1])
         # An attempt proves nothing if a later attempt has already succeeded: it hangs at the old leader, or at a lock.
         among = np.arange(*np.searchsorted(region.start, (region.served_before(first) + 1, min(last, end))))

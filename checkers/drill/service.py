@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
@@ -65,18 +66,21 @@ class Load:
         """
         before_s = _CURVE_BEFORE_S + min(lead_ns // SECOND, LONGEST_CURVE_S)
         shown = self._due_in(start - before_s * SECOND, end)
+        order = np.argsort(shown.due, kind="stable")
+        took = np.where(shown.is_ok, shown.end - shown.due, -1)[order].tolist()
+        seconds = range(-before_s, min((end - start) // SECOND, LONGEST_CURVE_S))
+        edges = np.searchsorted(shown.due[order], start + SECOND * np.arange(seconds.start, seconds.stop + 1)).tolist()
         points = []
-        for at in range(-before_s, min((end - start) // SECOND, LONGEST_CURVE_S)):
+        for at, (first, last) in zip(seconds, pairwise(edges), strict=False):
             begin = start + at * SECOND
-            begun = shown.where((shown.due >= begin) & (shown.due < begin + SECOND))
-            took = (begun.end - begun.due)[begun.is_ok]
-            due = max(len(self._planned(begin, begin + SECOND)), len(begun.due))
+            of_ok = [latency for latency in took[first:last] if latency >= 0]
+            due = max(len(self._planned(begin, begin + SECOND)), last - first)
             down = {
                 outage.regions
                 for outage in outages
                 if max(outage.onset, start) < begin + SECOND and outage.last >= begin
             }
-            points.append(Second(at, due, len(took), int(took.max()) / SECOND if len(took) else None, len(down)))
+            points.append(Second(at, due, len(of_ok), max(of_ok) / SECOND if of_ok else None, len(down)))
         return points
 
     def limits(self, begin: int, end: int, strains: Sequence[Strain]) -> list[str]:

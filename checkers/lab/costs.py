@@ -16,12 +16,13 @@ from quorumquake.checkers.drill.service import Load, has_failures, is_dead
 from quorumquake.checkers.lab.course import CALM_NS, Course
 from quorumquake.checkers.payments.audit import Audit, audit_of
 from quorumquake.harness.core.op import HEAL_ALL, READ, REQUESTS, Op
+from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History
-from quorumquake.harness.records.costs import CostEntry, Costs, Group, GroupCost, group_name
-from quorumquake.harness.records.drill.entries import Ended, Started
+from quorumquake.harness.records.costs import COSTS, CostEntry, Costs, Group, GroupCost, group_name
+from quorumquake.harness.records.drill.entries import DRILL, Ended, Started
 from quorumquake.harness.records.drill.table import Row, Service
 from quorumquake.harness.records.lab import Rate
 
@@ -130,13 +131,11 @@ def measure_lab(
     history: History, entries: Iterable[CostEntry], rates: Sequence[Rate], workload: NamesAccounts, title_of: TitleOf
 ) -> Costs:
     """Return the costs of a lab that has ended. Raises UnusableRecord."""
-    record = DrillRecord(())
-    latest: dict[str, Group] = {}
-    for entry in entries:
-        if isinstance(entry, Group):
-            latest[entry.ended.failure] = entry
-        else:
-            record.add(entry)
+    entries = list(entries)
+    record = DrillRecord(entry for entry in entries if not isinstance(entry, Group))
+    if record.damage:
+        raise UnusableRecord(record.damage.replace(DRILL.name, COSTS.name))
+    latest = {entry.ended.failure: entry for entry in entries if isinstance(entry, Group)}
     nemesis, end = history.nemesis_ops(), int(history.time[-1])
     groups = _with_all_faults(list(latest.values()), nemesis)
     if not groups:

@@ -98,14 +98,14 @@ class LabCosts(RecordedCheck):
     def observe(self, op: Op) -> None:
         if op.process == NEMESIS and self._first_fault is None and fault_id(op) is not None:
             self._first_fault = op.time
-        if self._why_unknown:
-            return
-        self._so_far.observe(op)
-        if op.process == NEMESIS:
+        if not self._why_unknown:
             with self._guarded():
-                self._observe_nemesis(op)
-        elif op.f == "transfer" and op.type != INVOKE:
-            self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
+                self._so_far.observe(op)
+                if op.process == NEMESIS:
+                    self._observe_nemesis(op)
+                elif op.f == "transfer" and op.type != INVOKE:
+                    accounts = self._workload.keys_used_by(op)[0]
+                    self._service.note(Payment(op.time, op.value[DUE], accounts, op.type == OK))
 
     def _observe_nemesis(self, op: Op) -> None:
         was_calm = not self._groups.open
@@ -117,7 +117,7 @@ class LabCosts(RecordedCheck):
     def tick(self, recorded_until: int) -> None:
         if self._why_unknown:
             return
-        if self._usual_rate and self.settings.rate.at(recorded_until + SECOND) != self._usual_rate:
+        if self._usual_rate and self.settings.rate.at(recorded_until + 1) != self._usual_rate:
             self._usual_rate = None
             self._service.set_baseline((), WINDOW_NS)  # at a lower rate, the old one would never be reached
         if recorded_until >= self._discarded_at + _DISCARD_NS:

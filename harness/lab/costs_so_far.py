@@ -25,7 +25,9 @@ from quorumquake.reports.lab.words import live_cost, title_of
 _SHOWN: Final = 20  # groups that are over
 _KEPT_NS: Final = CONTEXT_NS + 5 * SECOND  # before a fault; that includes its longest baseline
 _SHARE_OF_CORE: Final = 0.01
-MOST_PAYMENTS: Final = 50_000  # of one group; the measuring of more would delay the load
+# The measuring of a larger group would delay the load.
+MOST_PAYMENTS: Final = 50_000
+_LONGEST_NS: Final = 600 * SECOND
 _TOO_LONG: Final = "These faults last too long to be measured during the lab. The report will have their cost."
 
 
@@ -110,7 +112,10 @@ class CostsSoFar:
     def _give_up_long_group(self) -> None:
         if len(self._groups) <= self._settled:
             return
-        if (self._recent.attempts("transfer").due >= self._groups[self._settled].start).sum() > MOST_PAYMENTS:
+        start = self._groups[self._settled].start
+        if self._now > start + _LONGEST_NS or (self._recent.attempts("transfer").due >= start).sum() > MOST_PAYMENTS:
             self._measure()
-            self._of_settled += [replace(cost, figures=[], why_unknown=_TOO_LONG) for cost in self._of_others]
+            self._of_settled += [
+                replace(cost, figures=[], is_final=True, why_unknown=_TOO_LONG) for cost in self._of_others
+            ]
             self._settled, self._of_others = len(self._groups), []

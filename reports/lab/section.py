@@ -71,5 +71,6 @@ def _remarks(costs: Costs, results: Results) -> list[str]:
 def _commands(scenario: str, costs: Costs) -> list[tuple[str, str]]:
     commands = [("As a run:", command_text("run", "--scenario", scenario))]
     if costs.groups:
-        commands.append(("As a row of a drill:", command_text("drill", "--scenario", scenario)))
+        how = "As one row of a drill, with all faults and at the first rate:"
+        commands.append((how, command_text("drill", "--scenario", scenario)))
     return commands

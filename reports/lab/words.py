@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Final
 
-from quorumquake.harness.core.text import instant, printable, upper_first
+from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.costs import GroupCost
@@ -17,6 +17,7 @@ from quorumquake.reports.words.faults import fault_names
 
 AT_THE_END: Final = "at the end"
 NOT_YET: Final = "not yet"
+_TOO_EARLY_NS: Final = 2 * SECOND  # an outage needs a second of failed payments, so "none" would mislead
 
 
 def title_of(faults: Sequence[InjectedFault]) -> str:
@@ -32,10 +33,10 @@ def sentence(phrase: str) -> str:
 def live_cost(cost: GroupCost, *, is_final: bool) -> Cost:
     """Return the cost of a group in a running lab. Only the audit finds the lost and the committed payments."""
     row, start = cost.row, cost.start_ns / SECOND
+    if not is_final and cost.baseline and cost.end_ns < cost.start_ns + _TOO_EARLY_NS:
+        return Cost(cost.faults, row.title, start, [(head[0], NOT_YET) for head in HEADS.values()])
     if row.state != "measured":
-        is_too_early = not is_final and cost.baseline is not None and cost.end_ns < cost.start_ns + SECOND
-        why = "" if is_too_early else sentence(row.why)
-        return Cost(cost.faults, row.title, start, is_final=is_final, why_unknown=why)
+        return Cost(cost.faults, row.title, start, is_final=is_final, why_unknown=sentence(row.why))
     figures = []
     for column, cell in line_of(row).cells.items():
         text = AT_THE_END if column == "lost" else NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
@@ -51,5 +52,6 @@ def cost_lines(groups: Sequence[GroupCost]) -> list[Line]:
         if baselines := list(dict.fromkeys(group.baseline for group in own if group.baseline)):
             title = f"No fault, {rate:,g} payments a second"
             lines.append(replace(baseline_line(baselines), name=f"baseline, {rate:g}/s", title=title))
-        lines += [replace(line_of(each.row), title=f"{each.row.title}, at {instant(each.start_ns)}") for each in own]
+        for group in own:
+            lines.append(replace(line_of(group.row), title=f"{group.row.title}, at {group.start_ns // SECOND:,} s"))
     return lines

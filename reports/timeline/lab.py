@@ -36,7 +36,7 @@ def read_marks(folder: Folder | None, origin: int = 0) -> list[Mark]:
                 if isinstance(entry, Note):
                     marks.append(Mark(entry.time - origin, "note", printable(entry.text, _LONGEST)))
                 else:
-                    marks.append(Mark(entry.time - origin, "rate", f"{entry.rate:,g} a second"))
+                    marks.append(Mark(entry.time - origin, "rate", f"{entry.rate:,g}/s"))
     return marks
 
 

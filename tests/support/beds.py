@@ -15,7 +15,7 @@ class Members(NamedTuple):
 BEDS = {
     "chromium": Members(
         paths=(
-            *(f"tests/reports/{page}/test_in_chromium.py" for page in ("drill", "live", "run", "timeline")),
+            *(f"tests/reports/{page}/test_in_chromium.py" for page in ("drill", "lab", "live", "run", "timeline")),
             "tests/reports/live/test_lab_in_chromium.py",
         )
     ),

@@ -1,0 +1,213 @@
+"""What the faults of a lab cost: on its page, in its results and on the terminal."""
+
+import json
+import os
+import shutil
+import signal
+
+import pytest
+
+from quorumquake.checkers.lab import costs as measuring
+from quorumquake.checkers.lab.recent import Recent
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.lab import costs_so_far
+from quorumquake.harness.lab.costs_so_far import CostsSoFar
+from quorumquake.harness.records.costs import COSTS, costs_of
+from quorumquake.harness.records.lab import End, Heal, SetRate, WriteNote
+from quorumquake.reports.drill.summary import figure_of
+from quorumquake.reports.lab.words import AT_THE_END, NOT_YET, live_cost
+from tests.support.forked import quorumquake
+from tests.support.lab import inject, run_lab
+
+pytestmark = pytest.mark.long
+
+SMALL = {"workload_opt": {"accounts": 400, "regions": 6}, "payments": 10}
+
+
+def watched_lab(out, script, looks, **options):
+    """Run a lab. Return it, and for each time in ``looks`` the costs on its page and the payments that it keeps."""
+    made, seen = [], {}
+    create = CostsSoFar.__init__
+
+    def look(at):
+        made[0]._due = 0
+        seen[at] = made[0].costs(), len(made[0]._recent.attempts("transfer").due)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(CostsSoFar, "__init__", lambda self, *given: (create(self, *given), made.append(self))[0])
+        steps = sorted([*script, *((at, lambda at=at: look(at)) for at in looks)], key=lambda step: step[0])
+        return run_lab(out, steps, **SMALL | options).finished, seen
+
+
+def groups_of(finished):
+    return costs_of(finished.results).groups
+
+
+def checked(path):
+    done = quorumquake("check", path, "--format", "json", cwd=path)
+    return done.returncode, json.loads(done.stdout)["costs"]
+
+
+@pytest.fixture(scope="module")
+def long_lab(tmp_path_factory):
+    script = [
+        (2, inject("clock-skew", "kv2", 1)),  # without a baseline
+        (40, inject("kill", "most-leaders", 30)),
+        (41, WriteNote(text="<b>dead</b>")),
+        (100, SetRate(rate=20)),
+        (105, inject("clock-skew", "kv2", 1)),  # without a baseline at this rate
+        (125, SetRate(rate=10)),
+        (126, inject("kill", ["kv1", "kv2", "kv3"], 5, confirmed=True)),  # with an earlier baseline
+        (135, inject("clock-skew", "kv4", 1)),  # before the recovery
+        (200, inject("clock-skew", "kv2", 1)),
+        (203, SetRate(rate=2)),
+        (290, End()),
+    ]
+    return watched_lab(tmp_path_factory.mktemp("lab"), script, (41, 50, 288), time_limit="10m")
+
+
+def test_faults_form_groups_and_each_unknown_cost_says_why(long_lab):
+    finished, _ = long_lab
+    groups = groups_of(finished)
+    assert finished.code == ExitCode.VALID
+    assert [(each.faults, each.row.state) for each in groups] == [
+        ([1], "unknown"),
+        ([2], "measured"),
+        ([3], "unknown"),
+        ([4, 5], "measured"),
+        ([6], "unknown"),
+    ]
+    assert "at 10 payments" in groups[0].row.why
+    assert "at 20 payments" in groups[2].row.why
+    assert "rate changed" in groups[4].row.why
+    assert groups[4].end_ns < 220 * SECOND  # the lower rate does not count as a failure to recover
+    assert (groups[1].row.down.state, groups[3].row.down.state) == ("failover", "forced")
+    assert (groups[1].baseline.failed, groups[1].row.lost.count) == (0, 0)
+
+
+def test_the_page_has_the_final_figures_apart_from_the_audit(long_lab):
+    finished, seen = long_lab
+    assert {text for _, text in seen[41][0][-1].figures} == {NOT_YET}
+    during = seen[50][0][-1]
+    assert (during.is_final, dict(during.figures)["Writes down"][0]) == (False, ">")
+    costs, _ = seen[288]
+    assert costs == [live_cost(group, is_final=True) for group in groups_of(finished)]
+    assert dict(during.figures)["Lost"] == dict(costs[1].figures)["Lost"] == AT_THE_END
+
+
+def test_a_calm_lab_keeps_only_its_baselines_and_the_last_seconds(long_lab):
+    _, kept = long_lab[1][288]
+    assert kept <= 30 * 10 + 45 * 2
+
+
+def test_check_gives_the_costs_again_in_80_columns(long_lab, tmp_path):
+    finished, _ = long_lab
+    copy = shutil.copytree(finished.folder.path, tmp_path / "run")
+    assert checked(copy) == (ExitCode.VALID, json.loads(json.dumps(finished.results.costs)))
+    text = quorumquake("check", ".", cwd=copy).stdout
+    table = text[text.index("writes  ") :]
+    assert "fault-4" in table
+    assert max(map(len, table.splitlines())) <= 80
+
+
+@pytest.mark.parametrize(
+    "content", [None, b"nonsense\n", b'{"type":"regions","time":1,"since":5,"of_accounts":[],"leaders":{}}\n']
+)
+def test_a_damaged_record_costs_only_the_figures(long_lab, tmp_path, content):
+    copy = shutil.copytree(long_lab[0].folder.path, tmp_path / "run")
+    (copy / COSTS.name).unlink()
+    if content:
+        (copy / COSTS.name).write_bytes(content)
+    code, costs = checked(copy)
+    assert (code, costs["groups"], COSTS.name in costs["why_unknown"]) == (ExitCode.VALID, [], True)
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [
+        [(20, inject("kill", "most-leaders", 40))],
+        [(20, inject("kill", "pd-leader", 20)), (25, inject("kill", "most-leaders", 30))],
+    ],
+    ids=["one", "two"],
+)
+def test_the_scenario_gives_similar_figures_as_a_row_of_a_drill(tmp_path, faults):
+    finished = run_lab(tmp_path, [*faults, (61, End())], seed=3).finished
+    done = quorumquake("drill", "--scenario", finished.folder.scenario, "--seed", "3", "--format", "json", cwd=tmp_path)
+    (of_drill,) = json.loads(done.stdout)["rows"]
+    (group,) = groups_of(finished)
+    margins = {"lost": 0, "down": 2, "reads-down": 2, "failed": 0.03, "slow": 1, "whole-again": 2, "failed-after": 0.02}
+    for column, margin in margins.items():
+        theirs = of_drill["columns"][column]["median"]["least"]
+        assert figure_of(group.row, column).least == pytest.approx(theirs, abs=margin), column
+
+
+def test_the_end_of_a_lab_waits_for_the_recovery(tmp_path):
+    (group,) = groups_of(run_lab(tmp_path, [(16, inject("kill", "most-leaders")), (18, End())], **SMALL).finished)
+    assert None not in (group.row.down, group.row.whole_again)
+    assert not any("too low" in remark for remark in group.row.remarks)
+
+
+def test_an_outage_that_the_time_limit_cuts_short_is_no_failed_repair(tmp_path):
+    script = [(17, inject("kill", ["kv1", "kv2", "kv3"], confirmed=True))]
+    (group,) = groups_of(run_lab(tmp_path, script, time_limit="28s", **SMALL).finished)
+    assert group.row.down is None
+    assert "too low" in group.row.remarks[0]
+    assert any("at least" in remark for remark in group.row.remarks)
+
+
+def test_a_lost_transfer_counts_for_the_group_in_whose_time_it_was_acknowledged(tmp_path):
+    script = [
+        (16, inject("clock-skew", "kv1", 1)),
+        (44, inject("kill", [f"kv{number}" for number in range(1, 6)], 2, confirmed=True)),
+        (47, End()),
+    ]
+    finished = run_lab(tmp_path, script, bug="unsynced-log", **SMALL).finished
+    costs = costs_of(finished.results)
+    assert finished.code == ExitCode.ANOMALY
+    assert [group.row.lost.count for group in costs.groups] == [0, costs.lost.count]
+    assert costs.lost.count > 0
+
+
+def killed_lab():
+    script = [
+        (16, inject("clock-skew", "kv1", 1)),
+        (35, inject("kill", "most-leaders")),
+        (43, lambda: os.kill(os.getpid(), signal.SIGKILL)),
+    ]
+    run_lab("runs", script, **SMALL)
+
+
+def test_a_killed_lab_has_its_costs_but_claims_no_loss_of_zero(tmp_path):
+    assert quorumquake(cwd=tmp_path, prepare=killed_lab).returncode == -signal.SIGKILL
+    folder = RunFolder.open(tmp_path / "runs" / "payments" / "latest")
+    code, costs = checked(folder.path)
+    first, second = (group["row"] for group in costs["groups"])
+    assert (code, costs["lost"], first["lost"], first["down"]["state"]) == (ExitCode.UNKNOWN, None, None, "none")
+    assert (second["down"], second["lasted"], second["service"]["failed"] > 0) == (None, None, True)
+    assert quorumquake("report", folder.path, cwd=tmp_path).returncode == ExitCode.VALID
+    assert "Kill of kv" in folder.report.read_text()
+
+
+@pytest.mark.parametrize("options", [{}, {"epoch_size": 200}], ids=["short", "in epochs"])
+def test_another_workload_says_why_it_has_no_costs(tmp_path, options):
+    finished = run_lab(tmp_path, [(16, inject("kill", "kv1", 1)), (18, End())], "bank", rate=20, **options).finished
+    assert finished.folder.is_long == bool(options)
+    assert "workload payments" in costs_of(finished.results).why_unknown
+
+
+def test_a_very_long_group_is_measured_only_at_the_end(tmp_path, monkeypatch):
+    monkeypatch.setattr(costs_so_far, "MOST_PAYMENTS", 100)
+    finished, seen = watched_lab(tmp_path, [(16, inject("clock-skew", "kv1")), (90, Heal()), (91, End())], [89])
+    (cost,), kept = seen[89]
+    assert (cost.figures, "report" in cost.why_unknown, kept < 600) == ([], True, True)
+    assert groups_of(finished)[0].row.state == "measured"
+
+
+def test_an_error_in_the_measuring_spares_the_lab_and_its_verdict(tmp_path, monkeypatch):
+    monkeypatch.setattr(Recent, "keep", lambda *_: 1 / 0)
+    monkeypatch.setattr(measuring.Lab, "cost", lambda *_: 1 / 0)
+    finished = run_lab(tmp_path, [(16, inject("kill", "kv1", 1)), (18, End())], **SMALL).finished
+    assert finished.code == ExitCode.VALID
+    assert "has failed" in costs_of(finished.results).why_unknown
