@@ -317,6 +317,7 @@ class _Skeleton:
         self.type = np.concatenate((np.full(len(kept), INVOKE_CODE), outcome[done], [INFO_CODE]))[order].astype(np.int8)
         self.f = np.zeros(self.n, np.int32)
         self.f_names = [""]
+        self.fields: dict[str, Longs] = {}
         self.pair = np.full(self.n, -1, np.int64)
         self.pair[place[done]] = place[len(kept) : -1]
         self.pair[place[len(kept) : -1]] = place[done]
