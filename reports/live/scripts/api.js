@@ -30,5 +30,5 @@ export async function give(order, key) {
   } catch {
     // The order may have arrived, so the user gets the same advice for every error.
   }
-  return { outcome: "lost", text: "No answer came from the lab. Try again: it does not carry this order out twice." };
+  return { outcome: "lost", text: "No answer came from the lab, which may have carried the order out." };
 }

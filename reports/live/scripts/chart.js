@@ -5,7 +5,7 @@ import { chooseServers, drawLevels, MEASURES, rangeOf } from "../../timeline/scr
 import { clamp, duration, part } from "../../timeline/scripts/text.js";
 import { clock, field, lapse, OLD_MEASURE_S } from "./dom.js";
 
-const WINDOWS_S = [60, 120, 300]; // the axis grows in steps, so that the picture stands still
+const WINDOWS_S = [60, 120, 180, 240, 300]; // the axis grows in steps, so that the picture stands still
 const MOST_LANES = 4; // of faults
 const MOST_SERVERS = 5;
 const HEADING = 20;
@@ -201,11 +201,12 @@ export class LiveChart {
         y + height / 2,
       );
     for (const [place, { id, writes }] of regions.entries()) {
+      const [top, bottom] = [place, place + 1].map((edge) => Math.round(y + edge * lane));
       if (lane >= 10) this.#label(id ? `${id}` : "?", y + (place + 0.5) * lane);
       for (const { 0: run, index } of writes.matchAll(/\++|-+/g)) {
         this.#paint.use(run[0] === "+" ? "good" : "bad", run[0] === "+" ? 0.35 : 1);
         const begin = load.first + index;
-        this.#column(begin, begin + run.length, y + place * lane, Math.max(lane - (lane > 5 ? 2 : 0), 1));
+        this.#column(begin, begin + run.length, top, Math.max(bottom - top - (lane > 5 ? 2 : 0), 1));
       }
     }
   }

@@ -59,7 +59,7 @@ export function showCluster(snapshot, takesOrders, chosen) {
     const title = group ? target(group.target, "title", group.title) : element("div", "title", name || "No zone");
     return element("div", "group", title, element("div", "tiles", ...members.map(server)));
   });
-  const rate = element("span", "sub", snapshot.rate === null ? "" : `${count(snapshot.rate, "operation")} a second`);
+  const rate = element("span", "sub", snapshot.rate === null ? "" : `rate: ${snapshot.rate} a second`);
   const clients = tile("clients", "clients", element("span", "name", element("b", "", "Clients"), " ", rate));
   const roles = [...new Set(hasZones && takesOrders ? nodes.map((node) => node.role) : [])]
     .flatMap((role) => ROLES[role] ?? [])

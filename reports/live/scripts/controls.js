@@ -6,6 +6,7 @@ import { field, fill } from "./dom.js";
 import { FaultForm } from "./fault_form.js";
 
 const MOST_ANSWERS = 3;
+const RETRY = " Try again here: the lab does not carry it out twice.";
 const DONE_MS = 6000; // how long an answer stays
 const NOT_DONE_MS = 20000;
 
@@ -114,7 +115,7 @@ export class Controls {
       if (answer.outcome === "confirm" && this.#lab) {
         fill("question", answer.text);
         this.#ask("confirm", () => ({ ...order, confirmed: true }));
-      } else if (isStillOpen && dialog.open) refusal.textContent = answer.text;
+      } else if (isStillOpen && dialog.open) refusal.textContent = answer.text + (keys.has(text) ? RETRY : "");
       else showAnswer(answer);
     };
     form.reset();

@@ -69,7 +69,8 @@ function showConnection(isOver) {
   fill("state", advice && latest ? `${title}: ${lapse(age)} old` : title);
   fill("trouble", ...(advice ? [banner("unknown", title, element("p", "", advice))] : []));
   part("state").className = `state ${advice ? "unknown" : state}`;
-  part("board").classList.toggle("stale", advice !== "" || isOver);
+  part("board").classList.toggle("stale", advice !== "");
+  part("board").classList.toggle("over", isOver && !advice);
 }
 
 async function poll() {

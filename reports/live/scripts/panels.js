@@ -55,15 +55,15 @@ export function showCosts(costs, isLab, isOver) {
     .toSorted((a, b) => b.start - a.start)
     .map(({ title, start, figures, is_final, why_unknown }) => {
       const texts = new Map(figures);
-      const when = element("span", "sub", ` ${clock(start)}`, is_final ? "" : ", so far");
+      const when = element("span", "sub", `at ${clock(start)}`, is_final ? "" : ", so far");
       const cells = names.map((name) =>
         having(element("td", "", texts.get(name) ?? "unknown"), { "data-label": name }),
       );
       const why = having(element("td", "why", why_unknown), { colspan: names.length + 1 });
-      const row = element("tr", "", element("td", "", title, when), ...cells);
+      const row = element("tr", "", element("td", "", title, " ", when), ...cells);
       return element("tbody", is_final ? "" : "open", row, ...(why_unknown ? [element("tr", "", why)] : []));
     });
-  const head = element("tr", "", ...["fault", ...names].map((name) => element("th", "", name)));
+  const head = element("tr", "", ...["Fault", ...names].map((name) => element("th", "", name)));
   fill("cost-table", ...(names.length ? [element("thead", "", head)] : []), ...bodies);
   const open = isOver ? "The report has the final figures." : "Figures in italics may still change.";
   fill("cost-hint", costs.length ? (costs.every(({ is_final }) => is_final) ? "" : open) : "No fault yet.");
