@@ -1,4 +1,4 @@
-"""The real server of the live page, with views and answers that a test makes."""
+"""The real server of the live page, with views and answers that a test makes, and ways to use the page."""
 
 import contextlib
 import socket
@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 
 from msgspec.structs import replace
+from playwright.sync_api import Locator, Page
 
 from quorumquake.harness.lab.desk import Desk
 from quorumquake.harness.live.server import _serving
@@ -14,6 +15,7 @@ from quorumquake.harness.live.server_routes import Site
 from quorumquake.harness.records.lab import LOOPBACK, Address, Answer, Form, FormField, LabOrder, Menu
 from quorumquake.harness.records.live import Snapshot, View
 
+MARKUP = "<img src=x onerror=alert(1)>"
 SERVERS = ["pd", "kv"]
 MENU = Menu(
     [
@@ -63,3 +65,11 @@ def served(*running: Snapshot, is_lab: bool = True) -> Iterator[MadeLab]:
     with socket.create_server((LOOPBACK, 0)) as listener, _serving(site.app(), listener):
         lab.url = Address(listener.getsockname()[1], site.token).url
         yield lab
+
+
+def tile(page: Page, name: str) -> Locator:
+    return page.locator(f'#x-servers [data-key="{name}"]')
+
+
+def press(page: Page, name: str) -> None:
+    page.get_by_role("button", name=name, exact=True).click()

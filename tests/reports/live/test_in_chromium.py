@@ -5,18 +5,17 @@ import re
 
 import pytest
 from msgspec.structs import replace
-from playwright.sync_api import Page, expect
+from playwright.sync_api import expect
 
 from quorumquake.harness.records.lab import Answer
 from quorumquake.harness.records.live import Cost, EndedRun, Finding, Mark, Snapshot, View
 from tests.reports.browser import visit
-from tests.reports.live.made import served
+from tests.reports.live.made import MARKUP, press, served, tile
 from tests.support.live import simulated_snapshots
 
 pytestmark = pytest.mark.xdist_group("chromium")
 
 PROJECTOR = {"width": 1440, "height": 900}
-MARKUP = "<img src=x onerror=alert(1)>"
 VALID = EndedRun("yesterday", "/runs/a", "valid", "Valid: all is well", "reports/a/report.html", "/runs/a/s.toml")
 
 
@@ -24,14 +23,6 @@ VALID = EndedRun("yesterday", "/runs/a", "valid", "Valid: all is well", "reports
 def snapshots(stores: int = 4) -> list[Snapshot]:
     """At 10 s kv1 is dead. At 30 s the link from kv2 to kv3 is cut, and a member of PD is paused."""
     return simulated_snapshots(nodes=stores, **({"zones": "a,b,c"} if stores > 4 else {}))
-
-
-def tile(page: Page, name: str):
-    return page.locator(f'#x-servers [data-key="{name}"]')
-
-
-def press(page: Page, name: str) -> None:
-    page.get_by_role("button", name=name, exact=True).click()
 
 
 @pytest.mark.parametrize("stores", [4, 27])
@@ -57,7 +48,9 @@ def test_the_page_says_what_is_old_disputed_open_or_unknown(browser):
         Cost([0], "first", 1, [("down", "9 s"), ("failed", "3 %")], is_final=True),
         Cost([1], "second", 5, [("down", "2 s")], why_unknown="No calm baseline."),
     ]
-    snapshot = replace(snapshot, nodes=nodes, costs=costs, checked_until=8, too_little="3 operations", pd=["a:1", "b:2"])
+    snapshot = replace(
+        snapshot, nodes=nodes, costs=costs, checked_until=8, too_little="3 operations", pd=["a:1", "b:2"]
+    )
     with served(snapshot) as lab, visit(browser, lab.url) as page:
         lab.shown = replace(lab.shown, earlier=[VALID])
         expect(tile(page, "kv1")).to_contain_text("killed")
@@ -81,7 +74,9 @@ def test_all_texts_stay_text(browser):
         snapshot,
         title=MARKUP,
         nodes=[replace(node, name=f'"]{MARKUP}{node.name}', zone=MARKUP) for node in snapshot.nodes],
-        faults=[replace(fault, title=MARKUP, links=[(f'"]{MARKUP}kv1', f'"]{MARKUP}kv2')]) for fault in snapshot.faults],
+        faults=[
+            replace(fault, title=MARKUP, links=[(f'"]{MARKUP}kv1', f'"]{MARKUP}kv2')]) for fault in snapshot.faults
+        ],
         marks=[Mark(29, "note", MARKUP)],
         costs=[Cost([0], MARKUP, 6, [(MARKUP, MARKUP)], why_unknown=MARKUP)],
         findings=[Finding(20, "wrong-total", MARKUP)],
@@ -97,7 +92,13 @@ def test_forms_come_from_the_menu_and_survive_polls(browser):
     with served(snapshots(27)[10]) as lab, visit(browser, lab.url) as page:
         tile(page, "kv2").click()
         kinds = page.get_by_role("listbox", name="Fault")
-        assert kinds.locator("option").all_inner_texts() == ["kill", "partition", "disk-slow", "zone-loss", "clock-drift"]
+        assert kinds.locator("option").all_inner_texts() == [
+            "kill",
+            "partition",
+            "disk-slow",
+            "zone-loss",
+            "clock-drift",
+        ]
         kinds.select_option("clock-drift")
         expect(page.get_by_role("dialog")).to_contain_text("--nemesis clock")
         press(page, "Inject")
