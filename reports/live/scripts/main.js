@@ -61,7 +61,10 @@ function showConnection(isOver) {
   if (pollError instanceof WrongToken && !latest?.result)
     [state, advice] = ["wrong token", "Open the whole address that the command has printed, with the part after #."];
   else if (pollError && latest?.phase !== "ended")
-    [state, advice] = ["connection lost", "The command does not answer. The page keeps trying."];
+    [state, advice] = [
+      "connection lost",
+      "The page keeps trying. If the command has ended, its terminal has the verdict.",
+    ];
   else if (age > OLD_S && !isOver)
     [state, advice] = ["no new figures", "The run has sent nothing new. Its machine may be overloaded."];
   const title = state[0].toUpperCase() + state.slice(1);

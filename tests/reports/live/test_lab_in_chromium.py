@@ -1,6 +1,9 @@
 """A person at the page of a real ``quorumquake lab`` on the simulated cluster."""
 
 import re
+import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -9,12 +12,32 @@ from playwright.sync_api import Locator, Page, expect
 from quorumquake.harness.core.errors import ExitCode
 from tests.reports.browser import visit
 from tests.reports.live.made import MARKUP, press, tile
+from tests.support import labs
 from tests.support.labs import PATIENCE_S, serving
 
 pytestmark = [pytest.mark.xdist_group("chromium"), pytest.mark.usefixtures("own_labs")]
 
 LAB = ("lab", "--seed", "1", "--nodes", "3", "--speed", "4")
 MOST_TABS = 40
+AS_IF_TYPED = """
+import runpy
+from quorumquake.harness.live import server
+server._was_typed = lambda: True
+runpy.run_module("quorumquake", run_name="__main__")
+"""
+
+
+@pytest.fixture(autouse=True)
+def _as_if_typed(monkeypatch):
+    """Let the lab serve its verdict until Ctrl-C, as at a terminal, so that a slow browser cannot miss it."""
+    monkeypatch.setattr(labs, "COMMAND", (sys.executable, "-c", AS_IF_TYPED))
+
+
+def leave(process: subprocess.Popen[str]) -> int:
+    """Press Ctrl-C after the verdict, and return the exit code."""
+    assert any("Ctrl-C ends that" in line for line in process.stderr)
+    process.send_signal(signal.SIGINT)
+    return process.wait(PATIENCE_S)
 
 
 def faults_in_force(page: Page) -> Locator:
@@ -69,8 +92,11 @@ def test_two_pages_follow_a_fault_through_a_reload_a_lost_connection_and_the_end
 
         press(page, "End lab")
         press(page, "End and check")
-        expect(page.get_by_role("link", name="Open the report")).to_have_attribute("href", re.compile("^reports/"))
-        assert process.wait(PATIENCE_S) == ExitCode.VALID
+        with page.context.expect_page() as opened:
+            page.get_by_role("link", name="Open the report").click()
+        expect(opened.value.get_by_role("heading", level=1)).to_contain_text("Valid")
+        expect(other.locator(".result")).to_be_visible()
+        assert leave(process) == ExitCode.VALID
         for each in (page, other):
             expect(each.get_by_role("link", name="Open the report")).to_have_count(0)  # nothing serves it any more
             expect(each.locator(".result.valid")).to_be_visible()
@@ -113,7 +139,7 @@ def test_the_keyboard_alone_drives_a_lab(browser):
         choose("End lab")
         choose("End and check")
         expect(page.locator(".result.valid")).to_be_visible()
-        assert process.wait(PATIENCE_S) == ExitCode.VALID
+        assert leave(process) == ExitCode.VALID
 
 
 def test_a_wrong_total_shows_before_the_verdict(browser):
@@ -122,4 +148,4 @@ def test_a_wrong_total_shows_before_the_verdict(browser):
         press(page, "End lab")
         press(page, "End and check")
         expect(page.locator(".result.invalid")).to_be_visible()
-        assert process.wait(PATIENCE_S) == ExitCode.ANOMALY
+        assert leave(process) == ExitCode.ANOMALY
