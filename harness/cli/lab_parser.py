@@ -54,7 +54,7 @@ def start(workload: str | None, typed: dict[str, Any], config: Path | None) -> E
     At the end, also after Ctrl-C, it heals the faults, checks the history, and writes the report and a scenario.
     """
     if workload in lab.commands:
-        raise UsageError(f"put the options behind the command: `quorumquake lab {workload} ...`")
+        raise UsageError(f"put the options behind the word {workload}")
     return load("cli.page_commands").start(workload, with_run_images(typed, config), config)
 
 

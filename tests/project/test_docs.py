@@ -18,6 +18,7 @@ from quorumquake.cluster.sim import peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.cli.parser import cli, invoke
+from quorumquake.harness.config.command_options import ONLY_IN_LAB
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.errors import ExitCode
@@ -68,6 +69,12 @@ def command_lines():
                     yield pytest.param(part, id=f"{page.name}:{number}")
 
 
+def with_start(words):
+    """Add the command that ``lab`` takes if none is named."""
+    is_named = words[:1] != ["lab"] or set(words[1:2]) & {*cli.commands["lab"].commands}
+    return words if is_named else ["lab", "start", *words[1:]]
+
+
 def parse(line):
     """Parse the command line, callbacks and all, without running the command."""
     line = line.partition("  #")[0].partition(" >")[0].replace("[", "").replace("]", "")
@@ -75,7 +82,7 @@ def parse(line):
     line = re.sub(r"(--(?:cacert|cert|key|topology|diff|\w+-binary)) \S+", lambda given: f"{given[1]} {__file__}", line)
     line = re.sub(r"--against \./\S+", lambda _: f"--against {__file__}", line)
     line = re.sub(r"\$\{\{.+?\}\}|\$\w+", "7", line)
-    words = shlex.split(line, comments=True)[1:]
+    words = with_start(shlex.split(line, comments=True)[1:])
     name, command, rest = cli.resolve_command(click.Context(cli), words)
     assert name is not None
     assert command is not None
@@ -117,7 +124,7 @@ def quoted_commands(text):
 
 def wrong_word(line):
     """The first word that is no command, no option of its command or no choice of its argument; None if all are."""
-    command, words = cli, line.split()[1:]
+    command, words = cli, with_start(line.split()[1:])
     while words and isinstance(command, click.Group) and words[0].islower():
         if words[0] not in command.commands:
             return words[0]
@@ -239,8 +246,8 @@ RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params 
 
 def test_every_key_of_the_file_is_an_option():
     once = {"--details", "--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
-    once |= {"--kv-binary", "--pd-binary", "--jobs"}
-    assert {f"--{key}" for key in IN_FILE} == set(RUN) - once
+    once |= {"--kv-binary", "--pd-binary", "--jobs", "--watch", "--port"}
+    assert {f"--{key}" for key in IN_FILE if key not in ONLY_IN_LAB} == set(RUN) - once
     assert all(f"`{option.removeprefix('--')}`" in OPTIONS for option in once)
 
 

@@ -26,6 +26,7 @@ from quorumquake.harness.records.live import Snapshot
 from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announcement, Announcer
 from tests.support.labs import http_client, until
 from tests.support.needs import need_program
+from tests.support.ports import free_port
 
 HEAL = b'{"order": "heal"}'
 DATA = (("GET", "/api/view"), ("GET", "/api/menu"), ("POST", "/api/order"), ("POST", "/api/end"))
@@ -60,11 +61,6 @@ def stored_run(out, name="20270101T000000Z-seed1", report="<p>the report"):
     folder.spec.write_text('{"workload": "bank", "name": "<b>yesterday"}')
     folder.report.write_text(report)
     return folder
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
 
 
 def test_only_the_page_itself_needs_no_token(serve, desk):
