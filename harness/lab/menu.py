@@ -68,7 +68,7 @@ def forms_of(options: RunOptions, cluster: Cluster, topology: Topology) -> list[
         of_options = why_not_allowed(kind, options)
         of_cluster = why_no_fault(kind, capabilities) or fault.why_impossible(topology)
         if not of_cluster and fault.max_count(topology) == 0:
-            of_cluster = "the keys and regions of this workload leave no room for it"
+            of_cluster = "the stores of this cluster and the keys of this workload leave no room for it"
         if hosts and is_own(kind) and not hosts.hosts_file.faults[kind.removeprefix(OWN)].stop:
             of_options = "it has no stop command, so the lab could not heal it"
         on_link = bool(servers[1:]) and _takes(fault, "to", {"on": servers[0], "to": servers[1]}, topology)

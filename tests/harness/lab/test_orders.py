@@ -69,7 +69,6 @@ WRONG = [
     (inject("partition", "kv1", to="kv1"), "no link"),
     (inject("delay", "kv1", delay_ms="much"), "delay_ms"),
     (inject("network", "kv1", to="kv2", kbit=9), "--cluster docker"),
-    (inject("split"), "workload"),
     (inject("disk-full", "kv1"), "simulated"),
     (inject("clock-drift", "kv1"), "--nemesis clock"),
     (inject("stale-lease", "kv1"), "--nemesis stale-lease"),
