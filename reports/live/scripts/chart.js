@@ -6,6 +6,7 @@ import { clamp, duration, part } from "../../timeline/scripts/text.js";
 import { clock, field, lapse, OLD_MEASURE_S } from "./dom.js";
 
 const WINDOWS_S = [60, 120, 180, 240, 300]; // the axis grows in steps, so that the picture stands still
+const AHEAD = 0.15; // of the window: room for the words of the newest faults and marks
 const MOST_LANES = 4; // of faults
 const MOST_SERVERS = 5;
 const HEADING = 20;
@@ -43,8 +44,8 @@ export class LiveChart {
     const from = Math.max(snapshot.now - length, 0);
     this.snapshot = snapshot;
     this.width = width;
-    this.view = { from, to: from + length };
-    this.scale = (width - this.left) / length;
+    this.view = { from, to: from + length * (1 + AHEAD) };
+    this.scale = (width - this.left) / (this.view.to - from);
     this.#paint = new Painter(part("chart"), width, height);
 
     const series = snapshot.series.filter(({ measure }) => measure === field("measure").value);
