@@ -184,7 +184,7 @@ class Scope:
             readers.append(reader[kept])
         return np.concatenate(writers), np.concatenate(readers)
 
-    def _direct(self, reads: Mask, begun: Longs | None = None, ended: Longs | None = None) -> tuple[Longs, Longs]:
+    def _direct(self, reads: Mask, begun: Longs | None = None, ended: Integers | None = None) -> tuple[Longs, Longs]:
         """Return (writers, readers) for all values read by the transactions that have one of the ``reads``.
 
         With ``begun`` and ``ended``, leave out the pairs whose writer ended before the reader began.

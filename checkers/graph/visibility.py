@@ -138,7 +138,7 @@ class Visibility(Scope):
         begun[self.n - 1] = ended[self.n - 1] = -1
         return begun, ended
 
-    def _overlapping(self, begun: Longs, ended: Longs) -> Iterator[tuple[Longs, Longs]]:
+    def _overlapping(self, begun: Longs, ended: Integers) -> Iterator[tuple[Longs, Longs]]:
         """Yield batches of (writers, readers): the reader saw the writer, perhaps through other transactions.
 
         Pairs are left out if the writer ``ended`` before the reader had ``begun``, as real time orders those.
@@ -169,7 +169,7 @@ class Visibility(Scope):
             kept = (writer < self.n) & (writer != reader)
             yield writer[kept], reader[kept]
 
-    def _missed_in_time(self, begun: Longs, ended: Longs, size: int) -> tuple[list[Missed], Edges, int]:
+    def _missed_in_time(self, begun: Longs, ended: Integers, size: int) -> tuple[list[Missed], Edges, int]:
         """Find the writers that a reader must have seen by real time, although it read another version of their key.
 
         ``begun`` has the latest begin of each transaction or of those that it saw; ``ended`` the earliest end of it or
