@@ -45,7 +45,7 @@ func main() {
 	addresses, clients := strings.Split(os.Args[1], ","), int(number(2))
 	warmUp, seconds := number(3), number(4)
 	readShares := os.Args[5:] // of each client
-	for key := 0; key < keysInUse; key++ {
+	for key := range keysInUse {
 		inUse, next = append(inUse, key), append(next, 1)
 	}
 	connections := make([]*txnkv.Client, clients)
@@ -63,9 +63,7 @@ func main() {
 	var done sync.WaitGroup
 	for i, client := range connections {
 		share, _ := strconv.ParseFloat(readShares[i], 64)
-		done.Add(1)
-		go func() {
-			defer done.Done()
+		done.Go(func() {
 			for now := time.Now(); now.Before(end); now = time.Now() {
 				succeeded := transact(client, draw(rand.Float64() < share), fmt.Sprintf(`%d.%d`, i, all.Load()))
 				if now.After(begin) {
@@ -75,7 +73,7 @@ func main() {
 					}
 				}
 			}
-		}()
+		})
 	}
 	done.Wait()
 	fmt.Println(float64(ok.Load())/seconds, float64(all.Load())/seconds)

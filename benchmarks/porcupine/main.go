@@ -65,8 +65,8 @@ var model = porcupine.Model{
 		}
 		return parts
 	},
-	Init: func() interface{} { return 0 },
-	Step: func(state, in, out interface{}) (bool, interface{}) {
+	Init: func() any { return 0 },
+	Step: func(state, in, out any) (bool, any) {
 		now, i, o := state.(int), in.(input), out.(output)
 		switch i.f {
 		case "read":

@@ -1,6 +1,6 @@
 module quorumquake.invalid/client-go
 
-go 1.25.12
+go 1.27
 
 require (
 	github.com/pingcap/kvproto v0.0.0-20260608025309-50b863799195
@@ -8,12 +8,12 @@ require (
 	github.com/pingcap/tipb v0.0.0-20260623093813-5f9928e91afe
 	github.com/tikv/client-go/v2 v2.0.8-0.20260803075849-c3b50791b9fb
 	github.com/tikv/pd/client v0.0.0-20260609141937-b01426f6b08b
-	github.com/tinylib/msgp v1.6.4
-	go.etcd.io/etcd/api/v3 v3.5.10
-	go.uber.org/zap v1.26.0
-	golang.org/x/net v0.48.0
-	google.golang.org/grpc v1.79.3
-	google.golang.org/protobuf v1.36.10
+	github.com/tinylib/msgp v1.6.5
+	go.etcd.io/etcd/api/v3 v3.5.37 // the line of the etcd client inside client-go, which does not compile with 3.7
+	go.uber.org/zap v1.28.0
+	golang.org/x/net v0.65.0
+	google.golang.org/grpc v1.86.0
+	google.golang.org/protobuf v1.36.12
 )
 
 require (
@@ -48,11 +48,11 @@ require (
 	go.uber.org/atomic v1.11.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	golang.org/x/exp v0.0.0-20230711005742-c3f37128e5a4 // indirect
-	golang.org/x/sync v0.19.0 // indirect
-	golang.org/x/sys v0.39.0 // indirect
-	golang.org/x/text v0.32.0 // indirect
-	google.golang.org/genproto/googleapis/api v0.0.0-20251202230838-ff82c1b0f217 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20251202230838-ff82c1b0f217 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+	google.golang.org/genproto/googleapis/api v0.0.0-20260921155816-b14227669459 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260921155816-b14227669459 // indirect
 	gopkg.in/natefinch/lumberjack.v2 v2.2.1 // indirect
 )
 

@@ -51,7 +51,7 @@ func TestEachKeyIsInOnePieceOfABackupOrInOneGap(t *testing.T) {
 	draw := rand.New(rand.NewSource(2))
 	var saved backupFiles
 	for range 500 {
-		saved = saved.with(backupPiece{sum: sum{keys: randomKeys(draw)}})
+		saved = saved.with(backupPiece{keys: randomKeys(draw)})
 		ranges := saved.gapsIn(keys{[]byte{0}, []byte{universe}})
 		for _, each := range saved {
 			ranges = append(ranges, each.keys)
@@ -165,12 +165,12 @@ func TestATransactionThatHoldsItsLockIsNeitherDecidedNorAbsent(t *testing.T) {
 func TestAnotherProcessFindsTheBackupsAndTheLogInTheirFolder(t *testing.T) {
 	folder := t.TempDir()
 	piece := backupPiece{sum{keys: keys{[]byte("a"), []byte("c\xff")}}, []*brpb.File{{Name: "1_write.sst", Cf: writeFamily, Size_: 9}}}
-	old := &coordinator{setup: setup{Folder: folder}, chain: []backupFiles{{piece}}}
+	old := &coordinator{Folder: folder, chain: []backupFiles{{piece}}}
 	if err := old.saveList(t.Context(), nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	flush(t, folder, "first", record("a", 9, "D\x07"), slices.Clone)
-	fresh := &coordinator{setup: setup{Folder: folder}, log: logFiles{folder: folder}}
+	fresh := &coordinator{Folder: folder, log: logFiles{folder: folder}}
 	if err := fresh.loadList(t.Context(), nil, nil); err != nil || !reflect.DeepEqual(fresh.chain, old.chain) || len(fresh.log.pieces) != 1 {
 		t.Fatal(err, fresh.chain, fresh.log.pieces)
 	}

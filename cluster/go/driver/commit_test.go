@@ -104,7 +104,7 @@ var detours = access.UseRoutes(nil)
 
 // clientOf returns a client with the connection of a cluster, and a switchboard of its own.
 func clientOf(cluster *tikvtest.Cluster) *client {
-	return &client{shared: &shared{Parts: Parts{Faults: faults.NewSwitchboard()}}, kv: cluster.KV}
+	return &client{shared: &shared{Faults: faults.NewSwitchboard()}, kv: cluster.KV}
 }
 
 // beginAt begins a transaction of the real client-go, all of whose requests go to this store.

@@ -47,7 +47,7 @@ func TestTheCommitRecordDatesARetryOfAnOpenOnePhaseCommit(t *testing.T) {
 		{"a two-phase prewrite never commits", 0, committed, "", false},
 	} {
 		t.Run(each.name, func(t *testing.T) {
-			store := &doubter{committer: committer{answer: succeeds}, status: each.status}
+			store := &doubter{answer: succeeds, status: each.status}
 			answer := commitOf(beginAt(t, store, each.flags), 0)
 			isCorrected := answer.CommitTS == 7 && answer.Mode == "1pc"
 			if answer.Word != each.word || isCorrected != each.isCorrected || answer.CommitTS == 0 {

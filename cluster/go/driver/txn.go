@@ -36,7 +36,7 @@ type txn struct {
 }
 
 func newTxn(c *client) *txn {
-	t := &txn{Reader: reads.Reader{Zone: c.Zone}, client: c, locked: map[string][]byte{}}
+	t := &txn{Zone: c.Zone, client: c, locked: map[string][]byte{}}
 	t.ctx, t.giveUp = context.WithCancel(context.Background())
 	return t
 }

@@ -35,8 +35,7 @@ type lockOutcome struct {
 // signatures has the types of the request and the answer of each unary method of TiKV that takes a context.
 var signatures = func() map[string][2]reflect.Type {
 	all, client := map[string][2]reflect.Type{}, reflect.TypeFor[tikvpb.TikvClient]()
-	for i := range client.NumMethod() {
-		method := client.Method(i)
+	for method := range client.Methods() {
 		if method.Type.Out(0).Kind() != reflect.Pointer {
 			continue
 		}

@@ -57,7 +57,7 @@ type program struct {
 
 func newLane(pd []string, keyspace string) *lane {
 	return &lane{
-		cluster:  cluster{addresses: pd, header: &pdpb.RequestHeader{}, connections: &connections{}},
+		addresses: pd, header: &pdpb.RequestHeader{}, connections: &connections{},
 		keyspace: keyspace,
 		lead:     3 * time.Second,
 		patience: 30 * time.Second,

@@ -189,7 +189,7 @@ func TestTheOldestOfManyLocksIsFound(t *testing.T) {
 }
 
 func TestALockIsUntriedUntilTheClientHasConnected(t *testing.T) {
-	young := call{request: request{Lock: ours.ofLock(kvrpcpb.LockInfo{LockTtl: 1 << 50}).Lock.Details}}
+	young := call{Lock: ours.ofLock(kvrpcpb.LockInfo{LockTtl: 1 << 50}).Lock.Details}
 	var locks resolver
 	tikvtest.WantEqual(t, locks.resolve(young, t.Context()).LockState, "untried")
 	cluster, _ := tikvtest.StartCluster(t, false)

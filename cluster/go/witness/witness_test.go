@@ -106,7 +106,7 @@ func (s *store) requests(random *rand.Rand) (sent []any) {
 
 func TestACommittedTransactionIsNeverReportedAsFailed(t *testing.T) {
 	counts := map[string]int{}
-	for seed := int64(0); seed < 20000; seed++ {
+	for seed := range int64(20000) {
 		random := rand.New(rand.NewSource(seed))
 		server := &store{locked: map[string]bool{}}
 		for number := 0; number <= random.Intn(3); number++ {
