@@ -112,7 +112,10 @@ func (l *lane) address(border []byte, request any) (*grpc.ClientConn, error) {
 	}
 	c := *slot
 	c.RegionId, c.RegionEpoch, c.Peer = target.Id, target.RegionEpoch, target.leader
-	c.RequestOrigin = kvrpcpb.RequestOrigin_RequestOriginTiDB // only TiDB's timestamps may be ahead of PD
+	// Only TiDB's timestamps may be ahead of PD. The kvproto of an older checkout of client-go lacks this field.
+	if origin := reflect.ValueOf(c).Elem().FieldByName("RequestOrigin"); origin.IsValid() {
+		origin.SetInt(1) // RequestOriginTiDB
+	}
 	if l.keyspace != "" {
 		c.ApiVersion, c.KeyspaceId = kvrpcpb.APIVersion_V2, l.keyspaceID
 	}
