@@ -70,7 +70,7 @@ def build(folder: Path, *flags: str) -> Path:
     (folder / PATH).write_text(SOURCE)
     rustc = Path(need_rust()).with_name("rustc")
     static = ("-C", "target-feature=+crt-static", "-C", "linker=cc")
-    subprocess.run([rustc, "--edition=2021", *static, *flags, "-o", "server", PATH], cwd=folder, check=True)
+    subprocess.run([rustc, "--edition=2024", *static, *flags, "-o", "server", PATH], cwd=folder, check=True)
     return folder / "server"
 
 

@@ -111,7 +111,7 @@ def test_an_inlined_function_counts_in_each_crate_that_calls_it(tmp_path, caller
         'fn main() { for word in std::env::args().skip(1) { println!("{}", if word == "main" '
         "{ shared::size() } else { shared::library() }); } }"
     )
-    rustc = [Path(need_rust()).with_name("rustc"), "--edition=2021", "-O", "-C", "linker=cc", *CONTINUOUS]
+    rustc = [Path(need_rust()).with_name("rustc"), "--edition=2024", "-O", "-C", "linker=cc", *CONTINUOUS]
     subprocess.run([*rustc, "--crate-type=lib", "shared.rs"], cwd=tmp_path, check=True)
     subprocess.run([*rustc, "--extern", "shared=libshared.rlib", "main.rs"], cwd=tmp_path, check=True)
     server = tmp_path / "main"

@@ -63,7 +63,7 @@ def test_the_pinned_driver_is_built_once_from_its_lock_file(only_tools, tmp_path
     ("version", "tools", "reason"),
     [
         ("", ["cc"], "or newer: install it with rustup"),
-        ("1.63.0", ["cargo", "cc"], "cargo is 1.63.0"),
+        ("1.93.0", ["cargo", "cc"], "cargo is 1.93.0"),
         ("1.100.0", ["cargo"], "needs a C compiler"),
     ],
 )
@@ -84,7 +84,7 @@ def test_the_lock_file_has_the_pinned_crate_and_names_only_crates_io():
 def tiny_rust(folder: Path, monkeypatch):
     """Replace the driver by one that prints a constant of a fork. Return the builder, the fork, and that file."""
     need_rust()
-    manifest = '[package]\nname = "{}"\nversion = "0.5.0"\nedition = "2021"\nrust-version = "1.70"\n[workspace]\n'
+    manifest = '[package]\nname = "{}"\nversion = "0.5.0"\nedition = "2024"\nrust-version = "1.93"\n[workspace]\n'
     driver = {
         "Cargo.toml": manifest.format("driver") + '[dependencies]\ntikv-client = { version = "=0.4.0" }',
         "Cargo.lock": "version = 3",
@@ -143,14 +143,14 @@ def test_the_real_compiler_follows_a_checkout_and_writes_nothing_there(tmp_path,
 
 @pytest.mark.parametrize(
     "lines",
-    ['rust-version = "1.93.0"', 'rust-version.workspace = true\n[workspace.package]\nrust-version = "1.93.0"'],
+    ['rust-version = "1.102.0"', 'rust-version.workspace = true\n[workspace.package]\nrust-version = "1.102.0"'],
     ids=["its own", "of its workspace"],
 )
 def test_a_checkout_that_needs_a_newer_rust_says_so_before_the_build(only_tools, tmp_path, lines):
     manifest = f'[package]\nname = "tikv-client"\nversion = "0.4.0"\n{lines}\n'
     checkout = read_checkout(write_files(tmp_path / "fork", {"Cargo.toml": manifest}))
-    only_tools("1.92.0", "cargo", "cc")
-    with pytest.raises(EnvironmentFailure, match=r"Rust 1\.93\.0 or newer .*cargo is 1\.92\.0"):
+    only_tools("1.101.0", "cargo", "cc")
+    with pytest.raises(EnvironmentFailure, match=r"Rust 1\.102\.0 or newer .*cargo is 1\.101\.0"):
         build.build_against(checkout)
-    only_tools("1.93.0", "bin/cargo")
+    only_tools("1.102.0", "bin/cargo")
     assert build.find_cargo(checkout) == str(tmp_path / "bin/cargo")

@@ -1,9 +1,7 @@
 //! Puts the library's errors into the protocol's words. Only the library decides whether a commit is undetermined.
 
-use std::future::Future;
-
 use tikv_client::Error;
-use tokio::time::{timeout_at, Instant};
+use tokio::time::{Instant, timeout_at};
 
 use crate::protocol::{Failure, Outcome, Request};
 

@@ -8,8 +8,8 @@ mod protocol;
 mod txn;
 
 use std::collections::HashMap;
-use std::sync::mpsc::{self, Sender};
 use std::sync::Arc;
+use std::sync::mpsc::{self, Sender};
 use std::{io, panic, process, thread};
 
 use client::{Client, Settings};

@@ -7,10 +7,10 @@ use std::sync::{Arc, OnceLock};
 use tikv_client::{CheckLevel, TimestampExt, Transaction, TransactionOptions};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::task::JoinHandle;
-use tokio::time::{timeout_at, Instant};
+use tokio::time::{Instant, timeout_at};
 
-use crate::client::{read, Client};
-use crate::errors::{in_time, refused, timed_out, unknown_operation, UNDETERMINED};
+use crate::client::{Client, read};
+use crate::errors::{UNDETERMINED, in_time, refused, timed_out, unknown_operation};
 use crate::protocol::{Answer, Outcome, Reply, Request, Write};
 
 /// A transaction's last request.
