@@ -65,7 +65,7 @@ func hammer(arguments []string) {
 	}
 	start := time.Now()
 	var latest, readings atomic.Int64
-	for n := 0; n < 16; n++ {
+	for range 16 {
 		go func() {
 			for {
 				seen := latest.Load()
@@ -111,7 +111,7 @@ var ways = []struct {
 	{"time.Ticker", func(d time.Duration) {
 		ticker := time.NewTicker(d / 10)
 		defer ticker.Stop()
-		for n := 0; n < 10; n++ {
+		for range 10 {
 			<-ticker.C
 		}
 	}},

@@ -11,8 +11,8 @@ from tests.support.needs import missing, need_go
 HERE = Path(__file__).parent
 BUILD = {
     "go": ["go", "build", "-trimpath", "-buildvcs=false", "-o", "{}", "."],
-    "c": ["cc", "-O2", "-Wall", "-Werror", "-pthread", "-o", "{}", "c/probe.c"],
-    "rust": ["rustc", "-O", "-o", "{}", "waits.rs"],
+    "c": ["cc", "-std=c23", "-O2", "-Wall", "-Werror", "-pthread", "-o", "{}", "c/probe.c"],
+    "rust": ["rustc", "--edition=2024", "-O", "-o", "{}", "waits.rs"],
 }
 INSTALL = {"go": "golang", "c": "gcc libc6-dev", "rust": "rustc"}
 

@@ -1,11 +1,11 @@
-//! What main.go does as `clockprobe waits`, for the ways of waiting that Rust has. Built by `rustc -O waits.rs`.
+//! What main.go does as `clockprobe waits`, for the ways of waiting that Rust has. programs.py builds it.
 
 use std::io::{stdin, BufRead};
 use std::sync::{mpsc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-extern "C" {
+unsafe extern "C" {
     fn syscall(number: i64, clock: i64, result: *mut [i64; 2]) -> i64;
 }
 

@@ -27,8 +27,8 @@
 #include <ucontext.h>
 #include <unistd.h>
 
-#define SECOND 1000000000LL
-#define THREADS 8
+constexpr long long SECOND = 1'000'000'000;
+constexpr int THREADS = 8;
 
 static int64_t ns_of(struct timespec at) { return at.tv_sec * SECOND + at.tv_nsec; }
 static struct timespec at_ns(int64_t ns) { return (struct timespec){ns / SECOND, ns % SECOND}; }
@@ -88,10 +88,10 @@ static void on_urgent(int number)
     atomic_fetch_add(&handled, 1);
 }
 
-static void own_stack(void)
+static void own_stack()
 {
     stack_t stack = {.ss_sp = malloc(32768), .ss_size = 32768};
-    sigaltstack(&stack, NULL);
+    sigaltstack(&stack, nullptr);
 }
 
 static void *read_clocks(void *number)
@@ -110,7 +110,7 @@ static void *read_clocks(void *number)
             wrong("is off by", CLOCK_THREAD_CPUTIME_ID, cpu - before);
         atomic_fetch_add(&readings, 1);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void *come_and_go(void *nothing)
@@ -128,7 +128,7 @@ static void *disturb(void *nothing)
         pthread_kill(threads[n % THREADS], SIGURG);
         if (n % 16 == 0) { /* threads are born and end meanwhile */
             pthread_t brief;
-            pthread_create(&brief, &detached, come_and_go, NULL);
+            pthread_create(&brief, &detached, come_and_go, nullptr);
         }
         usleep(100);
     }
@@ -140,11 +140,11 @@ static int hammer(int count, char **arguments)
     for (int n = 0; n < count && n < 16; n++)
         offsets[offset_count++] = atoll(arguments[n]) * 1000000;
     struct sigaction action = {.sa_handler = on_urgent, .sa_flags = SA_RESTART | SA_ONSTACK};
-    sigaction(SIGURG, &action, NULL);
+    sigaction(SIGURG, &action, nullptr);
     for (intptr_t n = 0; n < THREADS; n++)
-        pthread_create(&threads[n], NULL, read_clocks, (void *)n);
+        pthread_create(&threads[n], nullptr, read_clocks, (void *)n);
     pthread_t disturber;
-    pthread_create(&disturber, NULL, disturb, NULL);
+    pthread_create(&disturber, nullptr, disturb, nullptr);
     while (!readings) /* without an earlier reading, a step back would go unnoticed */
         usleep(100);
     puts("ready");
@@ -161,7 +161,7 @@ static int hammer(int count, char **arguments)
 static volatile sig_atomic_t caught, stays_after_return;
 
 /* Says "inside", awaits input, says "left" and calls rt_sigreturn. Like the C library's code, it uses no stack. */
-void slow_return(void);
+void slow_return();
 __asm__(".pushsection .data; inside: .ascii \"inside\\n\"; left: .ascii \"left\\n\"; input: .byte 0; .popsection;"
         ".pushsection .text; slow_return:"
         "mov $1, %eax; mov $1, %edi; lea inside(%rip), %rsi; mov $7, %edx; syscall;"
@@ -194,9 +194,9 @@ static int handler(int alternative)
         own_stack();
         action.sa_flags |= SA_ONSTACK;
     }
-    sigaction(SIGALRM, &action, NULL);
+    sigaction(SIGALRM, &action, nullptr);
     struct itimerval often = {{0, 500}, {0, 500}};
-    setitimer(ITIMER_REAL, &often, NULL);
+    setitimer(ITIMER_REAL, &often, nullptr);
     for (;;)
         shown(CLOCK_MONOTONIC);
     return 0;
@@ -207,13 +207,13 @@ static int handler(int alternative)
 static void relative_sleep(int64_t ns)
 {
     struct timespec span = at_ns(ns);
-    clock_nanosleep(CLOCK_MONOTONIC, 0, &span, NULL);
+    clock_nanosleep(CLOCK_MONOTONIC, 0, &span, nullptr);
 }
 
 static void absolute_sleep(int64_t ns)
 {
     struct timespec until = at_ns(shown(CLOCK_MONOTONIC) + ns);
-    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, nullptr);
 }
 
 /* What Condvar::wait_timeout of Rust and condition_variable::wait_for of C++ come to. */
@@ -247,13 +247,13 @@ static void wall_futex_until(int64_t deadline)
 {
     int word = 0, operation = FUTEX_WAIT_BITSET_PRIVATE | FUTEX_CLOCK_REALTIME;
     struct timespec until = at_ns(deadline);
-    syscall(SYS_futex, &word, operation, 0, &until, NULL, FUTEX_BITSET_MATCH_ANY);
+    syscall(SYS_futex, &word, operation, 0, &until, nullptr, FUTEX_BITSET_MATCH_ANY);
 }
 
 static void wall_sleep_until(int64_t deadline)
 {
     struct timespec until = at_ns(deadline);
-    clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &until, NULL);
+    clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &until, nullptr);
 }
 
 static void wall_condition(int64_t ns) { wall_condition_until(shown(CLOCK_REALTIME) + ns); }
@@ -308,7 +308,7 @@ static void timer_file(int64_t ns)
     int64_t expired;
     struct itimerspec when = {.it_value = at_ns(shown(CLOCK_MONOTONIC) + ns)};
     int timer = timerfd_create(CLOCK_MONOTONIC, 0);
-    timerfd_settime(timer, TFD_TIMER_ABSTIME, &when, NULL);
+    timerfd_settime(timer, TFD_TIMER_ABSTIME, &when, nullptr);
     (void)!read(timer, &expired, sizeof expired);
 }
 
@@ -331,7 +331,7 @@ static struct way {
 #define WAYS (int)(sizeof ways / sizeof *ways)
 
 /* How long this thread has waited for a processor; 0 if the kernel does not count that. */
-static int64_t queued_time(void)
+static int64_t queued_time()
 {
     long long ns = 0;
     FILE *file = fopen("/proc/thread-self/schedstat", "r");
@@ -350,10 +350,10 @@ static void *wait_one_way(void *argument)
     way->took = true_time(CLOCK_MONOTONIC) - start;
     way->used = true_time(CLOCK_THREAD_CPUTIME_ID) - used;
     way->queued = queued_time();
-    return NULL;
+    return nullptr;
 }
 
-static int waits(void)
+static int waits()
 {
     char line[32];
     puts("ready");
@@ -362,10 +362,10 @@ static int waits(void)
         pthread_t each[WAYS];
         for (int n = 0; n < WAYS; n++) {
             ways[n].ns = atoll(line) * 1000000;
-            pthread_create(&each[n], NULL, wait_one_way, &ways[n]);
+            pthread_create(&each[n], nullptr, wait_one_way, &ways[n]);
         }
         for (int n = 0; n < WAYS; n++)
-            pthread_join(each[n], NULL);
+            pthread_join(each[n], nullptr);
         for (int n = 0; n < WAYS; n++)
             printf("%s\t%lld\t%lld\t%lld\n", ways[n].name, (long long)ways[n].took / 1000000,
                    (long long)ways[n].used / 1000000, (long long)ways[n].queued / 1000000);
