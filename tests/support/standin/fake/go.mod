@@ -1,6 +1,6 @@
 module quorumquake.invalid/standin/fake
 
-go 1.24
+go 1.27
 
 // The versions are those of ../pd/go.mod, so that Go compiles these libraries once for both.
 require (

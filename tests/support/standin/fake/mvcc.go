@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"sort"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -55,8 +56,7 @@ func (e *entry) read(key []byte, ts uint64) ([]byte, bool, *kvrpcpb.KeyError) {
 	if e.lock != nil && e.lock.start <= ts && (e.lock.op == kvrpcpb.Op_Put || e.lock.op == kvrpcpb.Op_Del) {
 		return nil, false, e.locked(key)
 	}
-	for at := len(e.writes) - 1; at >= 0; at-- {
-		found := e.writes[at]
+	for _, found := range slices.Backward(e.writes) {
 		if found.commit <= ts && (found.op == kvrpcpb.Op_Put || found.op == kvrpcpb.Op_Del) {
 			return found.value, found.op == kvrpcpb.Op_Put, nil
 		}
@@ -65,9 +65,9 @@ func (e *entry) read(key []byte, ts uint64) ([]byte, bool, *kvrpcpb.KeyError) {
 }
 
 func (e *entry) newest() uint64 {
-	for at := len(e.writes) - 1; at >= 0; at-- {
-		if e.writes[at].op != kvrpcpb.Op_Rollback {
-			return e.writes[at].commit
+	for _, write := range slices.Backward(e.writes) {
+		if write.op != kvrpcpb.Op_Rollback {
+			return write.commit
 		}
 	}
 	return 0

@@ -1,7 +1,7 @@
 // Builds the real Placement Driver as an ordinary Go program: this module only names the version.
 module quorumquake.invalid/standin/pd
 
-go 1.24
+go 1.27
 
 // PD registers patterns that the router of Go 1.22 and later refuses.
 godebug httpmuxgo121=1

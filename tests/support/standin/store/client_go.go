@@ -9,7 +9,7 @@ import (
 )
 
 // likeTiKV lets pessimistic locks behave as client-go expects it of a current TiKV: see lockStream.
-func likeTiKV(server interface{}, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+func likeTiKV(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	if kv, ok := server.(tikvpb.TikvServer); ok {
 		stream = lockStream{stream, kv}
 	}
@@ -22,7 +22,7 @@ type lockStream struct {
 }
 
 // RecvMsg adds the keys to a rollback without keys, which means all locks of the transaction in the region.
-func (s lockStream) RecvMsg(message interface{}) error {
+func (s lockStream) RecvMsg(message any) error {
 	err := s.ServerStream.RecvMsg(message)
 	if batch, ok := message.(*tikvpb.BatchCommandsRequest); ok && err == nil {
 		for _, request := range batch.Requests {
@@ -48,7 +48,7 @@ func (s lockStream) lockedBy(startTS uint64, region *kvrpcpb.Context) (keys [][]
 }
 
 // SendMsg says which of the values that come with a lock are absent: client-go panics otherwise.
-func (s lockStream) SendMsg(message interface{}) error {
+func (s lockStream) SendMsg(message any) error {
 	if batch, ok := message.(*tikvpb.BatchCommandsResponse); ok {
 		for _, response := range batch.Responses {
 			if lock := response.GetPessimisticLock(); lock != nil {

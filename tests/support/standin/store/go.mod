@@ -1,6 +1,6 @@
 module quorumquake.invalid/standin/store
 
-go 1.24
+go 1.27
 
 require (
 	github.com/pingcap/tidb v1.1.0-beta.0.20201216120335-040a03229e97

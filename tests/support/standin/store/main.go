@@ -149,8 +149,8 @@ type raftLog struct {
 	*zap.SugaredLogger
 }
 
-func (l raftLog) Warning(v ...interface{})                 { l.Warn(v...) }
-func (l raftLog) Warningf(format string, v ...interface{}) { l.Warnf(format, v...) }
+func (l raftLog) Warning(v ...any)                 { l.Warn(v...) }
+func (l raftLog) Warningf(format string, v ...any) { l.Warnf(format, v...) }
 
 // stopOnSignal ends the process at once: what is not on disk by then is lost, as with a kill.
 func stopOnSignal(server *grpc.Server) {
