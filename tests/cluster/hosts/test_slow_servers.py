@@ -25,8 +25,8 @@ pytestmark = pytest.mark.long
 # It syncs all the time, under a hail of signals. For each line of input, it prints the ms of both kinds of sync, and
 # the error of one that must fail. With "busy" it also uses half a core.
 SERVER = """
-import os, select, signal, socket, sys, time
-file = os.memfd_create("data")
+import os, select, signal, socket, sys, tempfile, time
+file = tempfile.TemporaryFile(dir="/dev/shm")
 def timed(sync):
     began = time.monotonic()
     sync(file)
