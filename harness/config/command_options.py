@@ -266,7 +266,7 @@ OF_LAB: Final = {name: each for name, each in (RUN | SERVERS).items() if name no
         RUN["nemesis"], help="Also prepare these faults, which change settings. With --hosts: all that you allow."
     ),
     "time-limit": replace(RUN["time-limit"], help="How long the lab can last, by the cluster's clock. [default: 4h]"),
-    "rate": replace(RUN["rate"], help="Operations per second at first, for a workload other than payments."),
+    "rate": replace(RUN["rate"], help="Operations per second at first; for payments, the same as --payments."),
 }
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)

@@ -24,6 +24,11 @@ class RunningLab(msgspec.Struct, frozen=True):
 
     address: Address
     title: str
+    folder: str = msgspec.field(default_factory=lambda: ascii(Path.cwd()))  # a path need not be valid Unicode
+
+    def is_meant(self, port: int | None) -> bool:
+        """Whether it has this port, or without one, whether it was started in the current folder."""
+        return port == self.address.port if port else self.folder == ascii(Path.cwd())
 
 
 @contextlib.contextmanager
@@ -53,7 +58,7 @@ def running_labs() -> list[RunningLab]:
 
 
 def find_lab(port: int | None) -> Address:
-    """Return the address of the lab on this port, or of the only one.
+    """Return the address of the lab on this port, or of the only one in this folder, or else of the only one.
 
     Raises:
         EnvironmentFailure: no lab is running.
@@ -62,7 +67,7 @@ def find_lab(port: int | None) -> Address:
     labs = running_labs()
     if not labs:
         raise EnvironmentFailure("no lab is running: start one with `quorumquake lab`, as this user on this machine")
-    chosen = [lab for lab in labs if port in (None, lab.address.port)]
+    chosen = [lab for lab in labs if lab.is_meant(port)] or ([] if port else labs)
     if len(chosen) == 1:
         return chosen[0].address
     problem = f"no lab has the port {port}" if port else f"{len(labs)} labs are running"

@@ -26,7 +26,11 @@ def lab_spec(workload: str | None, typed: Mapping[str, Any], file: Mapping[str, 
     is_fixed = workload == Payments.name
     # The file's length and faults are for other runs. With a hosts file, the command must name the faults.
     file = {**file, "time-limit": LONGEST_S, "nemesis": None if {**file, **typed}.get("hosts") else ()}
-    if is_fixed:
+    if is_fixed:  # a second limit on the rate would drop payments, and each would count as failed
+        file.pop("rate", None)
+        typed = dict(typed)
+        if "rate" in typed and typed.setdefault("payments", typed["rate"]) != typed.pop("rate"):
+            raise UsageError("in a lab, --rate and --payments mean the same: give only one")
         file["workload-opt"] = {_WHOLE_READ: WHOLE_READ_S, **options_in_file(workload, file.get("workload-opt", {}))}
     given = {**file, **typed}
     rate = given.get("payments" if is_fixed else "rate", defaults_of(workload, given).get("payments"))

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.lab import client
 from quorumquake.harness.lab.addresses import find_lab, running_labs
 from quorumquake.harness.records.lab import Inject, LabOrder
@@ -38,9 +38,12 @@ def _require_agreement(question: str) -> None:
 
 
 def wait_until_open(port: int | None) -> ExitCode:
-    """Wait until the lab takes orders."""
+    """Wait until the lab takes orders. A script that has just started one must not go on with another."""
     deadline = time.monotonic() + _APPEAR_S
-    while time.monotonic() < deadline and not any(port in (None, lab.address.port) for lab in running_labs()):
+    while not any(lab.is_meant(port) for lab in running_labs()):
+        if time.monotonic() > deadline:
+            where = f"on the port {port}" if port else "in this folder; give --port for another one"
+            raise EnvironmentFailure(f"no lab has started {where}")
         time.sleep(_POLL_S)
     client.wait_until_open(find_lab(port))
     show("The lab takes orders.")

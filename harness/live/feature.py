@@ -131,6 +131,7 @@ class Live(Feature):
             speed=spec.speed if run.cluster.deterministic else 1.0,
             limit=None if spec.drill or spec.extends else spec.time_limit_s,  # these end when they have seen enough
             rate=settings.rate.at(now),
+            rate_of="payments" if self.spec.payments else "operations",
             pd=list(run.cluster.pd_addresses),
             checked_until=None if checked_until is None else checked_until / SECOND,
             too_little=self._too_little(now),

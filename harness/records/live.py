@@ -135,6 +135,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
         run: its folder and the one above it, such as ``payments/20270107T101500Z-seed7``.
         speed: the seconds of the history in one real second; None if the simulation runs as fast as it can.
         limit: when the run ends at the latest.
+        rate_of: what ``rate`` counts. Payments come with half as many reads, which ``load`` counts too.
         pd: the addresses at which an application reaches PD; empty on the simulation.
         checked_until: the streaming checker has judged the history up to this time; None if the workload has none.
         too_little: why the run would get no verdict if it ended now; empty if it has done enough.
@@ -151,6 +152,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     speed: float | None = 1.0
     limit: float | None = None
     rate: float | None = None
+    rate_of: str = "operations"
     pd: list[str] = []
     checked_until: float | None = None
     too_little: str = ""

@@ -59,7 +59,8 @@ export function showCluster(snapshot, takesOrders, chosen) {
     const title = group ? target(group.target, "title", group.title) : element("div", "title", name || "No zone");
     return element("div", "group", title, element("div", "tiles", ...members.map(server)));
   });
-  const rate = element("span", "sub", snapshot.rate === null ? "" : `rate: ${snapshot.rate} a second`);
+  const reads = snapshot.rate_of === "payments" ? ", plus reads" : "";
+  const rate = element("span", "sub", snapshot.rate === null ? "" : `${snapshot.rate} ${snapshot.rate_of}/s${reads}`);
   const clients = tile("clients", "clients", element("span", "name", element("b", "", "Clients"), " ", rate));
   const roles = [...new Set(hasZones && takesOrders ? nodes.map((node) => node.role) : [])]
     .flatMap((role) => ROLES[role] ?? [])

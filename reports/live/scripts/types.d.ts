@@ -49,6 +49,7 @@ declare namespace Live {
     speed: number | null;
     limit: number | null;
     rate: number | null;
+    rate_of: string;
     pd: string[];
     checked_until: number | null;
     too_little: string;

@@ -28,6 +28,15 @@ def test_several_labs_need_a_port(own_labs):
                 find_lab(port)
 
 
+def test_the_lab_of_the_current_folder_comes_first(own_labs, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with published(FIRST):
+        assert find_lab(None) == FIRST.address
+        assert not FIRST.is_meant(None)
+        with published(own := RunningLab(Address(3, "three"), "bank")):
+            assert find_lab(None) == own.address
+
+
 def test_the_file_of_a_killed_lab_is_ignored_and_removed(own_labs):
     own_labs.mkdir(0o700)
     (own_labs / "killed.json").write_bytes(msgspec.json.encode(FIRST))

@@ -99,3 +99,11 @@ def test_a_hosts_file_may_allow_a_majority_and_add_faults(on_hosts, tmp_path):
     assert guards.lost_majorities(guards.preview(both, []), []) == "PD"
     assert guards.read_fault({"kind": "mine"}, 0, HOUR).kind == "own:mine"
     assert "no stop" in guards.forms["own:final"].why_not
+
+
+def test_the_rate_of_payments_has_one_meaning():
+    typed, from_file = lab_spec(None, {"rate": 6.0}, {}), lab_spec(None, {}, {"rate": 6.0})
+    assert (typed.payments, typed.rate, typed.max_rate) == (6, 0, 12)
+    assert (from_file.payments, from_file.rate) == (20, 0)
+    with pytest.raises(UsageError, match="give only one"):
+        lab_spec(None, {"rate": 6.0, "payments": 8.0}, {})

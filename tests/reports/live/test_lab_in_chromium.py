@@ -131,7 +131,7 @@ def test_the_keyboard_alone_drives_a_lab(browser):
         assert page.locator("#x-new-rate:invalid").count() == 1
         page.keyboard.press("ControlOrMeta+a")
         page.keyboard.type("7\n")
-        expect(tile(page, "clients")).to_contain_text("rate: 7 ")
+        expect(tile(page, "clients")).to_contain_text("7 payments/s")
 
         tab_to(page, page.locator("#x-chart"))
         page.keyboard.press("Shift+ArrowLeft")
