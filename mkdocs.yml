@@ -92,6 +92,7 @@ nav:
   - Reference:
       - reference/glossary.md
       - reference/options.md
+      - reference/lab.md
       - reference/workloads.md
       - reference/payments.md
       - reference/table.md
