@@ -52,6 +52,7 @@ def cost_lines(groups: Sequence[GroupCost]) -> list[Line]:
         if baselines := list(dict.fromkeys(group.baseline for group in own if group.baseline)):
             title = f"No fault, {rate:,g} payments a second"
             lines.append(replace(baseline_line(baselines), name=f"baseline, {rate:g}/s", title=title))
-        for group in own:
-            lines.append(replace(line_of(group.row), title=f"{group.row.title}, at {group.start_ns // SECOND:,} s"))
+        lines += [
+            replace(line_of(each.row), title=f"{each.row.title}, at {each.start_ns // SECOND:,} s") for each in own
+        ]
     return lines
