@@ -25,7 +25,7 @@ from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
 from quorumquake.workloads.parts.registry import traits_of
 
 EVERY_S: Final = 0.2  # of the real clock; the run asks ten times a second
-LONGEST_PAUSE_S: Final = 0.7
+LONGEST_PAUSE_S: Final = 1.0
 CPU_SHARE: Final = 0.01  # snapshots that would take more of a core come less often
 MOST_FINDINGS: Final = 20
 _MOST_EXITS: Final = 50
@@ -74,6 +74,8 @@ class Live(Feature):
 
     def observe(self, op: Op) -> None:
         self._guarded(self._faults.observe if op.process == NEMESIS else self._load.observe, op)
+        if op.process == NEMESIS:
+            self._hurry()
 
     def on_anomaly(self, anomaly: Anomaly) -> None:
         if len(self._findings) >= MOST_FINDINGS:
@@ -84,6 +86,8 @@ class Live(Feature):
             self._findings.append(Finding(at / SECOND, anomaly.name, text))
 
     def tick(self, recorded_until: int) -> None:
+        if recorded_until // SECOND > self._recorded_until // SECOND:
+            self._hurry()
         self._recorded_until = recorded_until
         if self._clock:
             self._guarded(self._servers.look, self._clock.now())
@@ -91,6 +95,11 @@ class Live(Feature):
             began = time.thread_time()
             self._guarded(self._write)
             self._due = time.monotonic() + min(max((time.thread_time() - began) / CPU_SHARE, EVERY_S), LONGEST_PAUSE_S)
+
+    def _hurry(self) -> None:
+        """Show a fault, or the figures of a whole second, at the next tick. A simulation may have too many of them."""
+        if not self.run.cluster.deterministic:
+            self._due = 0.0
 
     def _is_due(self) -> bool:
         return time.monotonic() >= self._due

@@ -140,7 +140,7 @@ class LiveLine(Watcher):
             passed = int(self._now() - self._step_since)
             return text.append(printable(self._step, 100)).append(f"  {passed} s" if passed else " ...", style="dim")
         text.append(f"{counts[INVOKE]:,} operations", style="bold")
-        is_long = bool(self._judged) or self._limit >= LONG_S * SECOND
+        is_long = bool(self._judged)  # only a run with epochs is judged in parts
         for outcome, style in () if is_long and self._live else ((OK, "green"), (FAIL, "yellow"), (INFO, "magenta")):
             text.append("  ")
             text.append(f"{counts[outcome]:,} {outcome}", style=style)
