@@ -5,6 +5,8 @@ carry any number of channels. A channel begins with a request and its answer, ea
 with its input, so also when the harness is killed.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import json
@@ -126,7 +128,7 @@ async def _run(command: list[str], stdin: str, limit_s: float) -> dict[str, Any]
         return {"missing": True}
     try:
         out, err = await asyncio.wait_for(process.communicate(stdin.encode()), limit_s)
-    except asyncio.TimeoutError:  # noqa: UP041 (the user's image may have Python 3.9)
+    except asyncio.TimeoutError:  # the image of a user may have Python 3.9
         with contextlib.suppress(ProcessLookupError):
             process.kill()
         return {"hangs": True}
