@@ -43,5 +43,5 @@ def lab_spec(workload: str | None, typed: Mapping[str, Any], file: Mapping[str, 
     if is_fixed:
         file.setdefault("concurrency", defaults_of(workload, {**given, "payments": most})["concurrency"])
     spec = spec_of(workload, typed, file if is_fixed else {"rate": rate, **file})
-    speed = (spec.speed or 1.0) if spec.simulated else None
+    speed = (given.get("speed") or 1.0) if spec.simulated else None
     return dataclasses.replace(spec, lab=True, live=True, max_rate=most, speed=speed, faults=(), keeps_times=True)

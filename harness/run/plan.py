@@ -25,6 +25,7 @@ from quorumquake.cluster.tikv.clients.library import (
 )
 from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
+from quorumquake.harness.config.command_options import ONLY_IN_LAB
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.option_types import AUTO
@@ -241,7 +242,7 @@ def spec_of(
     Raises:
         UsageError: a name or a value is wrong.
     """
-    file = with_todays_names(workload, file)
+    file = with_todays_names(workload, {name: value for name, value in file.items() if name not in ONLY_IN_LAB})
     of_workload = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
     defaults = defaults_of(workload, {**file, **typed, "workload-opt": of_workload})
     if not may_choose_rate and defaults.get("rate") == AUTO:

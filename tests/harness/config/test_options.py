@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.command_options import ONLY_IN_LAB
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import IN_FILE, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -43,7 +44,7 @@ def parse(line: str) -> RunSpec:
     words = shlex.split(line)
     assert words[:2] == ["quorumquake", "run"]
     params = cli.commands["run"].make_context("run", words[2:]).params
-    typed = {name: params[name.replace("-", "_")] for name in IN_FILE}
+    typed = {name: params[name.replace("-", "_")] for name in IN_FILE if name not in ONLY_IN_LAB}
     return spec_of(params["workload"], {name: value for name, value in typed.items() if value is not None}, {})
 
 

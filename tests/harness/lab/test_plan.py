@@ -15,7 +15,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab.guards import Guards
 from quorumquake.harness.lab.plan import lab_spec
 from quorumquake.harness.run.live import LiveRun
-from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
 from tests.harness.drill.test_failures import hosts_file
 
 HOUR = 3600 * SECOND
@@ -107,3 +107,9 @@ def test_the_rate_of_payments_has_one_meaning():
     assert (from_file.payments, from_file.rate) == (20, 0)
     with pytest.raises(UsageError, match="give only one"):
         lab_spec(None, {"rate": 6.0, "payments": 8.0}, {})
+
+
+def test_the_options_of_a_lab_in_the_file_do_not_disturb_other_runs():
+    file = {"max-rate": 100.0, "speed": 5.0}
+    in_lab, in_run = lab_spec(None, {}, file), plan_run(spec_of("bank", {}, file)).spec
+    assert (in_lab.max_rate, in_lab.speed, in_run.max_rate, in_run.speed) == (100, 5, None, None)
