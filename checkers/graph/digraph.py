@@ -58,8 +58,8 @@ class Digraph:
             return connected_components(self._matrix, directed=True, connection="strong")[1]
         labels = [0] * self._size
         with no_garbage_collection():
-            # scipy follows the last edge of a vertex first. The numbers decide which of equal cycles are explained.
-            for number, members in enumerate(nx.strongly_connected_components(self._to_networkx(step=-1))):
+            # scipy finds the same numbers. They decide which of equal cycles are explained.
+            for number, members in enumerate(nx.strongly_connected_components(self._network)):
                 for vertex in members:
                     labels[vertex] = number
         return np.array(labels, np.int32)
@@ -98,13 +98,9 @@ class Digraph:
 
     @cached_property
     def _network(self) -> nx.DiGraph:
-        return self._to_networkx(step=1)
-
-    def _to_networkx(self, step: int) -> nx.DiGraph:
-        """Convert the graph; a step of -1 reverses the order of the edges of each vertex."""
         graph = nx.DiGraph()
         graph.add_nodes_from(range(self._size))
-        graph.add_edges_from(zip(self._sources()[::step].tolist(), self.indices[::step].tolist(), strict=True))
+        graph.add_edges_from(zip(self._sources().tolist(), self.indices.tolist(), strict=True))
         return graph
 
 

@@ -5,6 +5,7 @@ from fastapi import HTTPException, Request
 from limits.aio.storage import MemoryStorage
 
 SECRET = "a secret for the example, which a real service reads from its environment"  # noqa: S105
+KEY = jwt.Key.load(SECRET, "HS256")
 WINDOW_S = 1
 
 
@@ -35,7 +36,7 @@ class Gateway:
 
     def read_token(self, token: str) -> dict[str, str]:
         """Return what the token claims, if it is signed and has not expired."""
-        return jwt.decode(token, SECRET, algorithms=["HS256"], options={"require": ["exp", "sub"]})
+        return jwt.decode(token, KEY, algorithms=["HS256"], options={"require": ["exp", "sub"]})
 
     def window_name(self) -> str:
         """Return the name of the window in which requests are counted."""

@@ -103,7 +103,8 @@ def _tear(disk: LoopDisk, paths: list[Path], draw: random.Random) -> list[Damage
 
 
 def _common_length(one: bytes, other: bytes) -> int:
-    return len(os.path.commonprefix([one, other]))  # noqa: RUF071 (these are no paths)
+    differences = (at for at, (ours, theirs) in enumerate(zip(one, other, strict=False)) if ours != theirs)
+    return next(differences, min(len(one), len(other)))
 
 
 def _read(disk: LoopDisk, path: Path) -> bytes:
