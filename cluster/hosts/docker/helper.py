@@ -75,8 +75,9 @@ class HelperContainer:
         self._engine = engine
         self._folder = folder
         paths = [path for path in HOST_PATHS if Path(path).exists()]  # Docker would create a missing one
-        if not sys.base_prefix.startswith("/usr"):
-            paths.append(sys.base_prefix)
+        python = Path(sys.base_prefix).resolve()  # a version manager may link to it
+        if not python.is_relative_to("/usr"):
+            paths.append(str(python))
         host_config = engine.api.create_host_config(
             network_mode=network_mode,
             auto_remove=True,

@@ -149,7 +149,8 @@ class Node:
             ROOT / "quorumquake",
             *(link.resolve() for link in (ROOT / "quorumquake").iterdir() if link.is_symlink()),
         ]
-        shared = {"/usr", "/etc/alternatives", sys.base_prefix, sys.prefix, *map(str, (*parts, cache, *self._shared))}
+        python = (sys.base_prefix, Path(sys.base_prefix).resolve(), sys.prefix)
+        shared = {"/usr", "/etc/alternatives", *map(str, (*python, *parts, cache, *self._shared))}
         base["mounts"] = [each for each in base["mounts"] if each["destination"] != "/run"] + [
             {"destination": path, "type": "bind", "source": path, "options": ["bind", "ro"]} for path in sorted(shared)
         ]
