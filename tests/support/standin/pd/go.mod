@@ -6,6 +6,9 @@ go 1.27
 // PD registers patterns that the router of Go 1.22 and later refuses.
 godebug httpmuxgo121=1
 
+// PD parses the whole list of --join as one URL.
+godebug urlstrictcolons=0
+
 require (
 	github.com/BurntSushi/toml v0.3.1 // indirect
 	github.com/KyleBanks/depth v1.2.1 // indirect
