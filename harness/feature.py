@@ -70,6 +70,7 @@ class Settings:
     lone_key: bytes | None = None  # its region must get no other writes; set when the run begins
     is_timed: bool = False  # a drill times the payments: no feature may burden the servers, or plan a fault
     live_parts: list[Callable[[Snapshot], Snapshot]] = field(default_factory=list)  # each amends the live snapshots
+    accepts_anomalies: bool = False  # the final check may accept an anomaly that the user has listed
     has_ordered_faults: bool = False  # the user orders faults during the run, so the check requires no nemesis
     watch: Watch | None = None  # see ``Run.watch``
     live_watch: Watch | None = None  # always fresh, with ``live``; only read it. No step or drill notices its polls

@@ -10,7 +10,7 @@ from quorumquake.harness.core.interfaces import Context, Generator, Streaming, S
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Feature, Observer, Phase, StopMode
+from quorumquake.harness.feature import Feature, Observer, Phase, Settings, StopMode
 
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
@@ -23,7 +23,7 @@ class FailFast(Feature):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.fail_fast or (spec.live and _anomalies_stand(spec))
+        return spec.fail_fast or spec.live
 
     def refuse(self, workload: Workload) -> None:
         if not self.spec.fail_fast:
@@ -40,6 +40,8 @@ class FailFast(Feature):
         self._unsettled: dict[int, Callable[[], int]] = {}  # by epoch with new completions: settles, says what it keeps
         self._gave_up = ""  # a warning, if a streaming checker has crashed
         if not isinstance(workload, StreamsChecks):
+            return False
+        if not (self.spec.fail_fast or _anomalies_stand(self.spec, self.settings)):
             return False
         self._make_checker = workload.streaming
         self._has_ended = False  # a checker has crashed or found an anomaly, so it judges nothing after that
@@ -118,10 +120,10 @@ class FailFast(Feature):
             self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")
 
 
-def _anomalies_stand(spec: RunSpec) -> bool:
+def _anomalies_stand(spec: RunSpec, settings: Settings) -> bool:
     """Return whether the final check is sure to blame the cluster for what a streaming checker finds.
 
     It may blame tikv-client or a driver instead, accept a known anomaly, or ask for a weaker model.
     """
     may_blame_library = spec.library is not None or (spec.uses_library and spec.client == "tikv-client")
-    return spec.system_name == "tikv" and not (may_blame_library or spec.accepted or spec.model)
+    return spec.system_name == "tikv" and not (may_blame_library or settings.accepts_anomalies or spec.model)

@@ -39,6 +39,7 @@ class Known(Feature):
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
         settings.explained = frozenset(entry.anomaly for entry in spec.accepted)
+        settings.accepts_anomalies = bool(settings.explained)
         self._shipped: dict[str, tuple[str, ...]] = {}
         if spec.only_new:
             settings.explained |= acceptable_anomalies()

@@ -54,7 +54,6 @@ class Lab(Feature):
             raise UsageError(f"--nemesis {OUTAGE}: {NO_OUTAGE}")
         own_phase = {
             "--drill": spec.drill,
-            "--upgrade-to": spec.upgrade_to,
             "the workload storm": spec.workload == "storm",
         }
         if other := next((name for name, is_given in own_phase.items() if is_given), None):

@@ -15,7 +15,7 @@ class _Order(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     key: str = ""
 
 
-class Inject(_Order, tag="inject"):
+class Inject(_Order, frozen=True, tag="inject"):
     """Start a fault.
 
     Attributes:
@@ -27,31 +27,31 @@ class Inject(_Order, tag="inject"):
     confirmed: bool = False
 
 
-class Heal(_Order, tag="heal"):
+class Heal(_Order, frozen=True, tag="heal"):
     """End the fault with this ID, or else all faults."""
 
     id: int | None = None
 
 
-class SetRate(_Order, tag="rate"):
+class SetRate(_Order, frozen=True, tag="rate"):
     """Change the operations per second."""
 
     rate: float
 
 
-class WriteNote(_Order, tag="note"):
+class WriteNote(_Order, frozen=True, tag="note"):
     """Put a text on the timeline."""
 
     text: str
 
 
-class WaitFor(_Order, tag="wait"):
+class WaitFor(_Order, frozen=True, tag="wait"):
     """Answer when the servers show a state. ``wait`` is the ``wait_for`` of a scenario's step, as a table."""
 
     wait: dict[str, Any]
 
 
-class End(_Order, tag="end"):
+class End(_Order, frozen=True, tag="end"):
     """Heal all faults, audit and check."""
 
 

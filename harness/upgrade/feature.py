@@ -12,7 +12,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
-from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, Section
+from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, Section, Workload
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -44,6 +44,10 @@ class Upgrade(Feature):
     @staticmethod
     def applies(spec: RunSpec) -> bool:
         return bool(spec.upgrade_to and spec.docker)
+
+    def refuse(self, workload: Workload) -> None:
+        if self.settings.has_ordered_faults:
+            raise UsageError("--upgrade-to plans its own faults, so it does not work in a lab")
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         """Spread the steps evenly over the main phase. Raises UsageError if that phase is too short."""

@@ -61,7 +61,9 @@ SOURCES = {
     str(path.relative_to(ROOT)): path.read_text()
     for package in PACKAGES
     for path in sorted((ROOT / package).rglob("*.py"))
-    if path.name not in ("anomalies.py", "models.py") and path.parent.name != "incidents"  # these only name anomalies
+    if path.name not in ("anomalies.py", "models.py")
+    and path.parent.name != "incidents"  # these only name anomalies
+    and path != ROOT / "harness/live/metrics.py"  # it yields figures, which look like findings
 }
 
 

@@ -27,7 +27,7 @@ ALLOWED = {
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
-    "harness/config/command_options.py": ["upgrade-to"],  # a drill accepts it
+    "harness/config/command_options.py": ["upgrade-to", "upgrade-to"],  # a drill accepts it, and a lab does not
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/gate/command.py": ["upgrade-to"],  # gives it to its runs
     "harness/drill/parts.py": ["if upgrade-to", "if upgrade-to"],  # gives it to no run with a disaster

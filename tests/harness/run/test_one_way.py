@@ -22,6 +22,7 @@ MAY_READ = (
     "harness/config/fault_choice.py:FaultChoice.of",
     "harness/run/plan.py:_chosen_faults",
     "harness/run/scenario.py:read_scenario",
+    "harness/run/scenario.py:spec_to_repeat",
     "harness/cli/commands.py:_spec_for_replay",
     # A feature is made from a spec, and reads its own field.
     "harness/features/extension.py:Extension.applies",
@@ -38,6 +39,7 @@ MAY_READ = (
     "harness/cli/run_printing.py:announce_load",
     "harness/cli/run_printing.py:_announce_skipped_faults",
     "harness/run/plan.py:used_client",
+    "harness/live/feature.py:Live._snapshot",
 )
 MAY_REPLACE = (
     # A spec comes in from a file, with the changes of the user.
@@ -47,13 +49,19 @@ MAY_REPLACE = (
     "harness/cli/commands.py:_failing_at_reported",
     "harness/cli/commands.py:shrink",
     "harness/run/scenario.py:read_scenario",
+    "harness/run/scenario.py:spec_to_repeat",
+    "harness/run/scenario_rates.py:with_rates",
+    "harness/lab/plan.py:lab_spec",
     "harness/run/credentials.py:",
     "harness/run/stored.py:check_under",
     # A spec is stored, or sent to the client processes.
     "harness/run/plan.py:plan_run",
     "harness/other_systems/sql.py:SqlDatabase.identify",
     "harness/run/scenario.py:scenario_of",
+    "harness/lab/experiment.py:Experiment.scenario",
     "harness/workers/pool.py:WorkerPool.__init__",
+    # The command's page watches a run.
+    "harness/run/run.py:run",
     # A campaign makes a variant of a run.
     "harness/campaigns/",
     "harness/drill/command.py:",
@@ -78,7 +86,7 @@ def definitions(body, prefix):
     for node in body:
         if isinstance(node, ast.ClassDef):
             yield from definitions(node.body, f"{prefix}{node.name}.")
-        else:
+        elif not isinstance(node, ast.TypeAlias):
             yield prefix + getattr(node, "name", ""), node
 
 
