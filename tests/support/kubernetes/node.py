@@ -32,6 +32,7 @@ CNI = Path("/usr/lib/cni")
 CONTAINERD = """
 version = 2
 root = "/var/lib/containerd"
+disabled_plugins = ["io.containerd.internal.v1.opt"] # it would write to /opt
 [plugins."io.containerd.grpc.v1.cri"]
 restrict_oom_score_adj = true
 sandbox_image = "localhost/pause:1"

@@ -14,7 +14,7 @@ echo "$hierarchies" | while read -r place type options; do
     mkdir -p "$place"
     mount -t "$type" -o "$options" none "$place"
 done
-for place in /var/lib /var/log /opt; do
+for place in /var/lib /var/log; do
     mkdir -p "own$place"
     mount --bind "own$place" "$place"
 done
