@@ -1,13 +1,14 @@
 """The reads of all accounts count in no figure, and show a wrong total while a run of ``payments`` goes on."""
 
 import dataclasses
+from types import SimpleNamespace
 
 import pytest
 
 from quorumquake.checkers.drill.attempts import attempts_of
 from quorumquake.checkers.run.stats import by_kind, outcomes
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature import Feature, Settings
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
@@ -83,12 +84,17 @@ def test_a_sound_cluster_raises_no_alarm_under_all_faults(watched, seed):
 
 
 @pytest.mark.parametrize(
-    ("changes", "is_checked"),
+    ("changes", "accepts_anomalies", "is_checked"),
     [
-        ({"cluster": "docker", "client": "client-go"}, True),
-        ({"cluster": "docker", "client": "tikv-client"}, False),
-        ({"model": ("snapshot-isolation",)}, False),
+        ({"cluster": "docker", "client": "client-go"}, False, True),
+        ({"cluster": "docker", "client": "client-go"}, True, False),
+        ({"cluster": "docker", "client": "tikv-client"}, False, False),
+        ({"model": ("snapshot-isolation",)}, False, False),
     ],
 )
-def test_nothing_is_shown_that_the_final_check_may_excuse(changes, is_checked):
-    assert FailFast.applies(dataclasses.replace(make_spec("payments"), live=True, **changes)) == is_checked
+def test_nothing_is_shown_that_the_final_check_may_excuse(changes, accepts_anomalies, is_checked):
+    plan = plan_run(make_spec("payments"))
+    settings = Settings(why_no_epochs="", accepts_anomalies=accepts_anomalies)
+    feature = FailFast(dataclasses.replace(plan.spec, live=True, **changes), settings)
+    feature.run = SimpleNamespace(workload=plan.workload)
+    assert feature.join() == is_checked
