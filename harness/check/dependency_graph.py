@@ -2,8 +2,9 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import networkx as nx
 from msgspec import UNSET
 
 from quorumquake.checkers.graph.labelled import labelled_graph
@@ -18,9 +19,6 @@ from quorumquake.harness.history.importers.detection import with_meaning
 from quorumquake.harness.history.importers.loading import load_as_it_is
 from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.source import Source
-
-if TYPE_CHECKING:
-    import networkx as nx
 
 
 def dependency_graph(

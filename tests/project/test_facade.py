@@ -25,6 +25,14 @@ def test_every_name_is_documented(name):
         assert len(text.split()) > 2
 
 
+@pytest.mark.parametrize(
+    "name", [name for name in quorumquake.__all__ if inspect.isfunction(getattr(quorumquake, name))]
+)
+def test_a_program_can_read_the_signature_of_each_function(name):
+    """``inspect`` evaluates the annotations, so their names must exist at run time."""
+    assert inspect.signature(getattr(quorumquake, name)).return_annotation is not inspect.Signature.empty
+
+
 def test_the_table_from_which_the_reference_is_built_has_each_name_once():
     section = (ROOT / "docs/reference/python.md").read_text().partition("## All names")[2]
     rows = [line for line in section.splitlines() if line.startswith("|")]
