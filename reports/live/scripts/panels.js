@@ -47,8 +47,13 @@ export function showFindings(snapshot) {
   fill("findings", ...(lines.length ? [banner("invalid", title, element("div", "", ...lines))] : []));
 }
 
+let shownCosts = ""; // this table grows with the lab, but seldom changes
+
 /** @param {Live.Cost[]} costs @param {boolean} isLab @param {boolean} isOver */
 export function showCosts(costs, isLab, isOver) {
+  const wanted = JSON.stringify([costs, isLab, isOver]);
+  if (wanted === shownCosts) return;
+  shownCosts = wanted;
   part("costs").hidden = !isLab && !costs.length;
   const names = [...new Set(costs.flatMap(({ figures }) => figures.map(([name]) => name)))];
   const bodies = costs
