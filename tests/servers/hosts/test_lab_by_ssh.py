@@ -3,19 +3,11 @@
 import pytest
 
 import quorumquake as qq
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.history.run_folder import open_entries
 from tests.support.docker.shell import Shell
-from tests.support.hosts.bed import wait_for
-from tests.support.hosts.fixtures import verified_kinds
+from tests.support.hosts.fixtures import drafted_file, verified_kinds
 
-pytestmark = pytest.mark.usefixtures("as_user")
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _client_go(standin_binaries):
-    """Built while Go still finds its modules in the true home folder."""
-    build_program()
+pytestmark = pytest.mark.usefixtures("built_client_go", "as_user")
 
 
 def test_no_order_overrides_a_guard_and_the_end_heals(bed, standin_binaries, standin_images, tmp_path, monkeypatch):
@@ -23,8 +15,7 @@ def test_no_order_overrides_a_guard_and_the_end_heals(bed, standin_binaries, sta
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "private"))
     monkeypatch.chdir(tmp_path)
     url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, standin_images), tmp_path / "hosts.toml"
-    drafted = wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
-    file.write_text(drafted)
+    file.write_text(drafted_file(shell, url))
     options = {"cluster": url, "hosts": str(file), "nemesis": "partition,pause", "payments": 5, "seed": 1}
 
     with qq.lab(workload_options={"regions": 2}, **options) as lab:

@@ -3,19 +3,12 @@
 import httpx
 import pytest
 
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import ExitCode
 from tests.support.docker.shell import Shell
-from tests.support.hosts.bed import address, wait_for
-from tests.support.hosts.fixtures import verified_kinds
+from tests.support.hosts.bed import address
+from tests.support.hosts.fixtures import drafted_file, verified_kinds
 
-pytestmark = [pytest.mark.xdist_group("tikv-by-ssh"), pytest.mark.usefixtures("as_user")]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _client_go(standin_binaries):
-    """Built while Go still finds its modules in the true home folder."""
-    build_program()
+pytestmark = [pytest.mark.xdist_group("tikv-by-ssh"), pytest.mark.usefixtures("built_client_go", "as_user")]
 
 
 def ask_pd(path):
@@ -26,7 +19,7 @@ def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
     bed, standin_binaries, standin_images, tmp_path
 ):
     url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, standin_images), tmp_path / "hosts.toml"
-    drafted = wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
+    drafted = drafted_file(shell, url)
     run = ("run", "bank", "--cluster", url, "--hosts", file, "--rate", "40", "--concurrency", "6", "--seed", "1")
     run += ("--nemesis", "partition,kill,pause", "--time-limit", "30")
 

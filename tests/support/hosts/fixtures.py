@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from tests.support.hosts.bed import NUMBERS, Bed, address
+from tests.support.hosts.bed import NUMBERS, Bed, address, wait_for
 
 # It logs to a file and to the journal, and panics at SIGUSR2. Its second port is not in the hosts file.
 SERVER = r"""
@@ -42,6 +43,12 @@ def small_servers(bed):
     return bed
 
 
+@pytest.fixture(scope="module")
+def built_client_go(standin_binaries):
+    """Built before ``as_user``, while Go still finds its modules in the true home folder."""
+    build_program()
+
+
 @pytest.fixture
 def as_user(bed, monkeypatch):
     """The home folder with the key and the known hosts of the bed."""
@@ -58,6 +65,11 @@ def small_file(folder):
     )
     (folder / "hosts.toml").write_text(nodes + OWN)
     return folder / "hosts.toml"
+
+
+def drafted_file(shell, url):
+    """Return what ``hosts`` drafts for the cluster of ``Bed.add_tikv``, once all six servers are there."""
+    return wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
 
 
 def verified_kinds(folder):
