@@ -17,11 +17,13 @@ NEEDS_A_CLUSTER = {
     "bench_driver",
     "bench_sql",
     "bench_throughput",
+    "bench_time_to_bug",
     "bench_trace",
     "bench_watch",
 }
 SMALL = {
     "bench_check": ["200"],
+    "bench_commands": ["gate"],
     "bench_cycles": ["200"],
     "bench_equal_sides": ["1", "down"],
     "bench_feed": ["8000"],
