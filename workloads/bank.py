@@ -5,7 +5,7 @@ it read, so that a conflict is noticed at prewrite; a pessimistic one locks what
 serializable on a store with snapshot isolation.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.bank.balance import TotalBalance
@@ -20,7 +20,7 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator, Pending, WorkloadOption
-from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.core.verdict import Anomaly
@@ -32,6 +32,8 @@ from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, HotAccount
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.readback import ReadbackGenerator
+from quorumquake.workloads.parts.spread_load import SPREAD, UNIFORM, SpreadOperations, Traffic
+from quorumquake.workloads.parts.temporary_accounts import TemporaryAccounts
 
 TEMPORARY: Final = 8  # accounts that are opened and closed during a run
 VIAS: Final = ("batch_get", "scan", "snapshot", "old-snapshot")  # how all accounts are read
@@ -41,6 +43,10 @@ FINAL_VIAS: Final = ("batch_get", "scan", "snapshot")
 FINAL_ATTEMPTS: Final = 30
 RETRY_NS: Final = 500 * MILLISECOND
 OPEN_OR_CLOSE_CHANCE: Final = (1, 10)  # that a transfer creates or deletes a key; most must contend for existing ones
+IN_LAST_REGION_CHANCE: Final = (
+    4,
+    10,
+)  # the same for ``load=spread``, where only one of four regions has such transfers
 
 
 class Bank(InEpochs):
@@ -59,6 +65,7 @@ class Bank(InEpochs):
         WorkloadOption(
             "lock_runs", 0, "the longest run of lock and rollback records on one account", minimum=0, added_later=True
         ),
+        WorkloadOption("load", UNIFORM, "how operations choose their accounts", (UNIFORM, SPREAD), added_later=True),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
@@ -81,6 +88,7 @@ class Bank(InEpochs):
             )
         self._ordinary = permanent - 1 if longest_run else permanent  # the accounts that any transfer may use
         self._hot = HotAccount(self._ordinary, longest_run) if longest_run else None
+        self._traffic = Traffic(permanent) if self.options.get("load") == SPREAD else None
         self.driver_needs = ("scan-reverse",) if scans == "reverse" else ()
         self.driver_needs += HOT_NEEDS if longest_run else ()
         self.driver_wishes = (
@@ -93,6 +101,8 @@ class Bank(InEpochs):
 
     def split_keys(self) -> Sequence[bytes]:
         """Return the keys at which regions are split before the run."""
+        if self._traffic:
+            return [self._layout.keys[account] for account in self._traffic.borders]
         return self._layout.split_keys()
 
     def stored_key(self, key: Any, epoch: int) -> bytes | None:
@@ -103,7 +113,7 @@ class Bank(InEpochs):
         """Return the accounts that an operation wrote, and those that it asked for."""
         if op.f == "transfer":
             return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
-        return [], op.value["accounts"] if op.f == "readback" else list(range(len(self._layout.keys)))
+        return [], op.value["accounts"] if "accounts" in op.value else list(range(len(self._layout.keys)))
 
     async def setup(self, store: Store) -> None:
         """Write the initial balances, and return once a read shows all accounts."""
@@ -130,6 +140,14 @@ class Bank(InEpochs):
         """Make the client of one process."""
         return BankClient(store, self._layout, self._codec)
 
+    def generator(self) -> Generator:
+        """Return the transfers and the reads of the main phase."""
+        return SpreadOperations(self, self._next_partial_read) if self._traffic else super().generator()
+
+    def _next_partial_read(self, draw: Stream) -> tuple[str, dict[str, Any]]:
+        assert self._traffic is not None
+        return "read", {"id": next(self.unique), "via": "batch_get", "accounts": self._traffic.draw_read(draw)}
+
     def next_read(self, draw: Stream) -> tuple[str, dict[str, Any]]:
         """Draw a read of all accounts, with a random method of reading."""
         return "read", {"id": next(self.unique), "via": draw.choice(self._vias)}
@@ -138,17 +156,28 @@ class Bank(InEpochs):
         """Draw a transfer between two accounts. Some transfers open or close an account."""
         number = next(self.unique)
         amount = draw.between(1, self.options["max_transfer"])
-        if draw.chance(*OPEN_OR_CLOSE_CHANCE) and (change := self._temporary.draw_change(draw, self._ordinary, amount)):
+        other = self._draw_other_side(draw)
+        if other is not None and (change := self._temporary.draw_change(draw, other, amount)):
             return "transfer", {"id": number, **change}
-        source, target = draw.sample(self._accounts_to_draw(draw), 2)
+        accounts = self._accounts_to_draw(draw)
+        source, target = self._traffic.draw_pair(draw, accounts) if self._traffic else draw.sample(accounts, 2)
         transfer = {"id": number, "from": source, "to": target, "amount": amount}
         return "transfer", self._hot.involve(transfer, draw) if self._hot else transfer
+
+    def _draw_other_side(self, draw: Stream) -> int | None:
+        """Draw the permanent account of a transfer that opens or closes an account; None for a usual transfer."""
+        if self._traffic is None:
+            return draw.below(self._ordinary) if draw.chance(*OPEN_OR_CLOSE_CHANCE) else None
+        first, other = self._traffic.draw_pair(draw, range(self._ordinary))
+        return other if self._traffic.is_in_last_region(first) and draw.chance(*IN_LAST_REGION_CHANCE) else None
 
     def _accounts_to_draw(self, draw: Stream) -> Sequence[int]:  # noqa: ARG002
         return [*range(self._ordinary), *self._temporary.open]
 
     def observe(self, op: Op) -> None:
-        """Update the tracked state of the hot account, and of the accounts that are opened and closed in the run."""
+        """Update the tracked state of the open operations, the hot account and the temporary accounts."""
+        if self._traffic:
+            self._traffic.observe(op)
         if op.f == "transfer" and self._hot:
             self._hot.observe(op)
         if op.f == "transfer" and op.type != INVOKE:
@@ -207,52 +236,6 @@ def transfer_readbacks(
         return {"id": next(bank.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
 
     return ReadbackGenerator(history, acknowledged_transfers(history).tolist(), describe, share, anomalies)
-
-
-class TemporaryAccounts:
-    """The accounts that transfers open and close.
-
-    A transfer that opens an account creates its record. One that closes it takes all its money and deletes the record.
-    If the outcome of such a transfer is unknown, no transfer uses the account any more.
-
-    Attributes:
-        open: the balance of each open account, as far as it is known.
-    """
-
-    def __init__(self, accounts: Iterable[int]) -> None:
-        self.open: dict[int, int] = {}
-        self._closed = {account: initial_record(account, 0).row() for account in accounts}  # the last records
-
-    def draw_change(self, draw: Stream, permanent: int, amount: int) -> dict[str, Any]:
-        """Draw the value of a transfer that opens a temporary account with ``amount``, or empties and closes one.
-
-        The other side is one of the first ``permanent`` accounts. Return an empty dict if no temporary account is
-        available.
-        """
-        other = draw.below(permanent)
-        if self._closed and (not self.open or draw.chance(1, 2)):
-            account = draw.choice(sorted(self._closed))
-            return {"from": other, "to": account, "amount": amount, "last": self._closed.pop(account)}
-        if not self.open:
-            return {}
-        account = draw.choice(sorted(self.open))
-        return {"from": account, "to": other, "amount": self.open.pop(account), "closes": True}
-
-    def observe(self, op: Op) -> None:
-        """Update the open and closed accounts and their balances from the completion of a transfer."""
-        value = op.value
-        known = {record[0]: record for record in value.get("write" if op.type == OK else "read", ())}
-        if op.type == INFO:
-            return
-        if "last" in value and op.type == FAIL:
-            self._closed[value["to"]] = value["last"]
-        elif "last" in value:
-            self.open[value["to"]] = value["amount"]
-        elif value.get("closes") and op.type == OK:
-            self._closed[value["from"]] = known[value["from"]]
-        elif value.get("closes"):
-            self.open[value["from"]] = value["amount"]
-        self.open |= {account: known[account][1] for account in self.open.keys() & known.keys()}
 
 
 class FinalBankReads:

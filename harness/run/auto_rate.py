@@ -1,12 +1,13 @@
 """``--rate auto``: as much load as the cluster can serve, and as check and report can handle afterwards.
 
 Each client starts its next operation as soon as the last one has ended, so the cluster sets the pace. This module
-chooses enough clients to keep the cluster busy, and a ceiling for the rate. The spec records both as fixed numbers, so
-a replay or a scenario has the same load on every machine.
+chooses enough clients to keep the cluster busy, a ceiling for the rate, and the bank's spread load. The spec records
+them as fixed values, so a replay or a scenario has the same load on every machine.
 """
 
 import bisect
-from typing import Final, NamedTuple
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.check.memory_estimate import REPORT, profile_of
 from quorumquake.harness.config.options import RUN, RunOptions
@@ -15,6 +16,7 @@ from quorumquake.harness.system.memory import GB
 from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.registry import make_workload
+from quorumquake.workloads.parts.spread_load import SPREAD
 
 CLIENTS_PER_CORE: Final = 8  # clients mostly wait, for locks and for faults
 MOST_CLIENTS: Final = 40  # more would mostly wait for each other: the workloads have few keys
@@ -27,23 +29,25 @@ SECONDS_PER_NUMBER: Final = 1e-6
 
 
 class ChosenLoad(NamedTuple):
-    """The operations per second, and the number of clients."""
+    """The operations per second, the number of clients, and the options of the workload."""
 
     rate: float
     concurrency: int
+    workload_options: dict[str, Any]
 
 
-def choose_load(options: RunOptions, *, keeps_concurrency: bool) -> ChosenLoad:
-    """Return the operations per second and the number of clients for ``--rate auto``.
+def choose_load(options: RunOptions, given_to_workload: Collection[str], *, keeps_concurrency: bool) -> ChosenLoad:
+    """Return the load for ``--rate auto``.
 
     The rate is the highest whose history can still be checked, but at least the default. With ``keeps_concurrency``,
-    the number of clients stays as in ``options``.
+    the number of clients stays as in ``options``. So do the options ``given_to_workload``.
     """
     concurrency = options.concurrency
     if not keeps_concurrency and not options.simulated:  # a simulated run must not depend on the machine
         concurrency = max(concurrency, min(CLIENTS_PER_CORE * usable_cores(), MOST_CLIENTS))
     rate = max(most_operations(options) // options.time_limit_s, RUN["rate"].default)
-    return ChosenLoad(float(rate), concurrency)
+    spreads = options.workload == "bank" and not options.simulated and "load" not in given_to_workload
+    return ChosenLoad(float(rate), concurrency, options.workload_options | ({"load": SPREAD} if spreads else {}))
 
 
 def most_operations(options: RunOptions) -> int:

@@ -261,9 +261,9 @@ def spec_of(
     faults = choose_faults(options, added_nemeses)
     options = keeping_disks(options, faults)
     length: dict[str, Any] = {} if "time-limit" in asked.given else {"time_limit_s": default_limit_s(options, faults)}
-    load = ChosenLoad(options.rate, options.concurrency)
+    load = ChosenLoad(options.rate, options.concurrency, options.workload_options)
     if asked.has_auto_rate:
-        load = choose_load(options, keeps_concurrency="concurrency" in asked.given)
+        load = choose_load(options, asked.given_to_workload, keeps_concurrency="concurrency" in asked.given)
     return RunSpec(
         **vars(options) | faults._asdict() | load._asdict() | length,
         extends=asked.may_extend,

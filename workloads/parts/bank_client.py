@@ -1,4 +1,4 @@
-"""The client of the bank: transfers, reads of all accounts, and readbacks.
+"""The client of the bank: transfers, reads of all or some accounts, and readbacks.
 
 An operation notes in its value what it has read and written so far. So the checkers know it even if the operation is
 cancelled.
@@ -141,7 +141,12 @@ class BankClient(TxnClient):
         self._note_read(value, pairs)
 
     async def _read_all(self, txn: Txn | Snapshot, value: dict[str, Any]) -> Iterable[tuple[bytes, bytes]]:
-        """Read all accounts by the method ``value["via"]``; change it to a simpler one if the store lacks it."""
+        """Read all accounts by the method ``value["via"]``; change it to a simpler one if the store lacks it.
+
+        A value that names ``accounts`` gets only those.
+        """
+        if "accounts" in value:
+            return (await txn.batch_get([self._layout.keys[account] for account in value["accounts"]])).items()
         if value["via"] == "reverse-scan" and (not scans_reverse(txn) or driver_lacks(self.store, "scan-reverse")):
             value["via"] = "scan"
         if value["via"] == "scan" and driver_lacks(self.store, "scan"):

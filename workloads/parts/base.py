@@ -332,6 +332,16 @@ class TxnWorkload:
             ]
 
 
+def client_threads(ctx: Context) -> int:
+    """Return the number of client threads."""
+    return sum(thread != NEMESIS for thread in ctx.processes)
+
+
+def is_reading_thread(thread: int | str) -> bool:
+    """Return whether a client thread is one of those that only read."""
+    return int(thread) % READER_EVERY == READER_EVERY - 1
+
+
 class MainOperations:
     """The endless operations of a workload's main phase.
 
@@ -357,12 +367,16 @@ class MainOperations:
         thread = free[0] if len(free) == 1 else self._stream(ctx, "thread").choice(free)
         stream = self._stream(ctx, thread)
         reads = self._reads(ctx, thread, stream) or (self._missing_sources() and stream.chance(*EXTRA_READS))
-        f, value = self._draw("next_read" if reads else "next_write", stream)
+        f, value = self._draw_read(ctx, thread, stream) if reads else self._draw("next_write", stream)
         if not self._workload.has_transactions:
             return Op(-1, ctx.time, ctx.processes[thread], INVOKE, f, value)
         modes = self._draw_modes(self._stream(ctx, f"modes {thread}"), f)
         f, value = self._workload.in_mode(f, value, modes)
         return Op(-1, ctx.time, ctx.processes[thread], INVOKE, f, value, ext=modes or None)
+
+    def _draw_read(self, ctx: Context, thread: int | str, stream: Stream) -> tuple[str, Any]:
+        del ctx, thread
+        return self._draw("next_read", stream)
 
     def _draw(self, method: str, stream: Stream) -> tuple[str, Any]:
         """Call the workload's ``next_read`` or ``next_write`` (``method``); return the operation's name and value.
@@ -421,13 +435,12 @@ class MainOperations:
         would fail there and look for the new leader. The other threads read less often in return.
         """
         share = self._workload.read_share
-        every = READER_EVERY
-        threads = sum(thread != NEMESIS for thread in ctx.processes)
-        readers = threads // every
+        threads = client_threads(ctx)
+        readers = threads // READER_EVERY
         left = threads * share - 100 * readers
         if left < 0:  # the share is too small for threads that only read
             return stream.below(100) < share
-        return thread % every == every - 1 or stream.below(100 * (threads - readers)) < left
+        return is_reading_thread(thread) or stream.below(100 * (threads - readers)) < left
 
     def _stream(self, ctx: Context, name: int | str) -> Stream:
         stream = self._streams.get(name)

@@ -87,3 +87,16 @@ def test_a_dry_run_says_what_it_assumed_but_a_run_needs_the_engine():
     assert {"partition", "network", "deaf-leader"} <= {fault["kind"] for fault in json.loads(planned.out)["faults"]}
     assert call("run", "bank", *DEEP).code == 4
     assert call("run", "bank", "--cluster", "docker:mine", "--dry-run").code == 4
+
+
+@pytest.mark.parametrize(
+    ("words", "load"),
+    [
+        (DEEP, "spread"),
+        ((*DEEP, "--workload-opt", "load=uniform"), "uniform"),
+        ((*DEEP, "--rate", "20"), "uniform"),
+        (("--rate", "auto"), "uniform"),
+    ],
+)
+def test_only_a_chosen_load_on_real_servers_is_spread(words, load):
+    assert f"load={load}" in call("run", "bank", *words, "--dry-run").out.splitlines()[0]
