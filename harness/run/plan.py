@@ -37,6 +37,7 @@ from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
+from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
@@ -72,7 +73,7 @@ class Plan(msgspec.Struct):
     The ids of its traces follow from ``trace_seed``, which is empty if it sends none. ``driver`` is None for
     tikv-client and the pinned client-go. ``why_keep_no_data`` gets the results of an invalid run; if it returns a
     reason, the run does not keep the data of its servers. ``notes`` names each value of a scenario's faults that
-    the run does not use as it is written.
+    the run does not use as it is written. A run gets no HTML report if ``needs_report`` says so at its end.
     """
 
     spec: RunSpec
@@ -85,6 +86,7 @@ class Plan(msgspec.Struct):
     driver: Driver | None = None
     why_keep_no_data: Callable[[Results], str] | None = None
     notes: tuple[str, ...] = ()
+    needs_report: Callable[[Results, History], bool] | None = None
 
 
 def plan_run(spec: RunSpec) -> Plan:

@@ -122,8 +122,9 @@ def _report(
             write_scenario(folder.scenario, msgspec.structs.replace(scenario, recorded=Recorded.of(results)))
         elif spec.faults is not None:
             write_scenario(folder.scenario, scenario_of(spec, plan.schedule, results))
-        with no_garbage_collection():  # it would spend 0.3 s on the objects of pandas and matplotlib
-            write_report(folder, history)
+        if plan.needs_report is None or plan.needs_report(results, history):
+            with no_garbage_collection():  # it would spend 0.3 s on the objects of pandas and matplotlib
+                write_report(folder, history)
     except Exception as error:  # noqa: BLE001 (the verdict is still reported)
         failure = failure or error
         _note_failure(results, failure)

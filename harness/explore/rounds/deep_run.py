@@ -29,7 +29,9 @@ from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.faults import InjectedFault, faults_of
+from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SCENARIO
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
@@ -82,7 +84,9 @@ class DeepRun(Sort):
         try:
             plan = self.plan(order, scratch)
             plan = msgspec.structs.replace(
-                plan, why_keep_no_data=lambda results: why_no_data(findings_of(results), order.earlier_groups)
+                plan,
+                why_keep_no_data=lambda results: why_no_data(findings_of(results), order.earlier_groups),
+                needs_report=_may_have_findings,
             )
             scenario = scenario_of(plan.spec, plan.schedule)
             metric_states = watch_metrics(plan.cluster)
@@ -146,6 +150,12 @@ class _Stopwatch(Watcher):
         if self._first is None:
             self._first = time.monotonic()
         self.testing_s = time.monotonic() - self._first
+
+
+def _may_have_findings(results: Results, history: History) -> bool:
+    """Return False if the search is sure to discard the folder of a round, so that a report would be in vain."""
+    has_fault = any(fault.verified for fault in faults_of(history))
+    return results.exit_code != ExitCode.VALID or bool(results.only_reported()) or not has_fault
 
 
 def summarise_run(order: RoundOrder, finished: Finished) -> Round:

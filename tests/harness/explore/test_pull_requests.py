@@ -86,6 +86,15 @@ def test_a_quarter_of_the_rounds_stays_general_and_the_components_share_the_rest
     assert [aimed.count(component) for component in ("", "the change feed", "transactions")] == [4, 6, 6]
 
 
+@pytest.mark.parametrize(
+    ("paths", "given", "place"), [((), {}, 0), ((FEED,), {}, 0), ((FEED,), {"against": "v8.5.4"}, 1)]
+)
+def test_each_search_soon_has_the_bank_under_partitions_kills_and_skews(tmp_path, paths, given, place):
+    recipe = orders_of(tmp_path, 2, *paths, given=given)[place].recipe
+    assert recipe.workload == "bank"
+    assert {"partition", "kill", "clock"} <= set(recipe.nemeses)
+
+
 def test_the_rounds_for_the_feed_have_it_and_its_failpoints(tmp_path):
     orders = [order for order in orders_of(tmp_path, 16, FEED, nemeses=[FAILPOINTS]) if order.recipe.component]
     runs = [order for order in orders if order.recipe.sort == "guided"]

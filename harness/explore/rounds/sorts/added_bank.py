@@ -2,18 +2,22 @@
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from quorumquake.harness.explore.rounds.choices import BANK, beyond_driver
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.length import SHORTEST_S
 from quorumquake.harness.explore.rounds.sort import Turn
 from quorumquake.harness.explore.rounds.sorts.guided import draw_guided
 from quorumquake.harness.explore.rounds.tally import Recipe
+from quorumquake.nemesis.registry import CHURN, RAFT
+from quorumquake.nemesis.schedule import ALWAYS_KEPT
 
 _SHARE: Final = 0.25  # of the testing time, at least; the bank sees the most kinds of harm
 
 
 class AddedBank(DeepRun):
-    """A guided round whose workload is the bank."""
+    """A guided round whose workload is the bank. The first one has partitions, kills and clock faults."""
 
     name = "bank"
     title = "the bank"
@@ -22,11 +26,19 @@ class AddedBank(DeepRun):
 
     def can_draw(self, turn: Turn) -> bool:
         """Offer a round if the bank would otherwise fall below its share of the time."""
-        return needs_bank(turn)
+        return needs_bank(turn) or (not turn.drawn and _may_add_bank(turn))
+
+    def comes_first(self, turn: Turn) -> bool:
+        """Take the first round even if ``--diff`` aims the search elsewhere. Only ``--against`` precedes it."""
+        return not turn.drawn and (turn.tally.drawn > 0 or not turn.tally.lockstep)
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw a guided round with the bank as its workload."""
-        return draw_guided(turn, BANK)
+        recipe = draw_guided(turn, BANK)
+        if turn.drawn or set(ALWAYS_KEPT).isdisjoint(turn.nemeses):
+            return recipe
+        wanted = {*ALWAYS_KEPT, *{RAFT, CHURN}.intersection(recipe.nemeses)}
+        return replace(recipe, nemeses=tuple(name for name in turn.nemeses if name in wanted))
 
 
 def needs_bank(turn: Turn) -> bool:
@@ -37,4 +49,8 @@ def needs_bank(turn: Turn) -> bool:
     lengths = [round_.testing_s or longest_s for round_ in rounds]
     bank_s = sum(length for round_, length in zip(rounds, lengths, strict=True) if round_.recipe.workload == BANK)
     is_short = bank_s < _SHARE * (sum(lengths) + longest_s)
-    return is_short and not turn.tally.workload and BANK not in beyond_driver(turn.given)
+    return is_short and _may_add_bank(turn)
+
+
+def _may_add_bank(turn: Turn) -> bool:
+    return not turn.tally.workload and BANK not in beyond_driver(turn.given)
