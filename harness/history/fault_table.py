@@ -83,10 +83,12 @@ TABLE: Final = (
     NemesisRow("requests", "single requests are delayed, lost or late; transactions are abandoned", [
         KindRow("requests", "request_faults", "Single requests were delayed, lost or late {span}"),
     ], in_deep=True, weight=4, fits_raw=False),
-    NemesisRow("aimed", "links are slow and requests wait just while a region changes", [
+    NemesisRow("aimed", "links are slow, requests wait or the leader is frozen just while a region changes", [
         KindRow("deaf-leader", "aimed_faults", "A region changed {span}, while its leader heard the other stores late"),
         KindRow("late-heir", "aimed_faults", "A region changed {span}, while its next leader heard PD late"),
         KindRow("open-locks", "aimed_faults", "A region changed {span}, while its locks stayed open"),
+        KindRow("frozen-leader", "frozen_leader", "{nodes} {was} frozen {span}, and woke cut off from the stores",
+                hits_whole_store=True),
     ], in_deep=True, weight=3, fits_raw=False),
     NemesisRow("client-partition", "the clients lose one store, or PD", [
         KindRow("client-partition", "client_faults", "{nodes} {was} cut off from the clients {when}",

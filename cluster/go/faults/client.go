@@ -32,6 +32,7 @@ const (
 	longestLateness = 1500 * time.Millisecond // a late request is sent after this time at most
 	lateTimeout     = 3 * time.Second         // then it is given up, so it arrives within 5 s or never
 	stayTimeout     = 200 * time.Millisecond  // for a former leader to answer
+	longestSilence  = 30 * time.Second        // of a former leader; then no client asks it again
 	AttemptTimeout  = 2500 * time.Millisecond // then client-go tries another store; by itself it waits for 30 s
 	planLifetime    = 30 * time.Second        // client-go works so long in the background for a transaction
 )
@@ -210,25 +211,33 @@ func (c *Client) sendLate(plan *Plan, traced trace.Attempt, store string, req *t
 }
 
 // askFormerLeader sends some reads where a client with an old region cache would send them. It returns nil if that store
-// does not serve the read; then no client asks it again.
+// does not serve the read. After a refusal, no client asks it again. A silent store may be frozen, and wake with its old
+// lease. So the clients go on asking it, one at a time.
 func (c *Client) askFormerLeader(
 	ctx context.Context, plan *Plan, traced trace.Attempt, info steps.RequestInfo, req *tikvrpc.Request,
 ) *tikvrpc.Response {
 	if plan.isTapped {
 		return nil
 	}
-	former, ok := c.board.former.Load(req.RegionId)
+	found, ok := c.board.former.Load(req.RegionId)
 	if !ok || !info.Is("read", "scan") || req.ReplicaRead || req.StaleRead || c.board.draw() >= stayingShare {
 		return nil
 	}
+	former := found.(*formerLeader)
+	if !former.asking.TryLock() {
+		return nil
+	}
+	defer former.asking.Unlock()
 	astray := copyOf(req)
-	astray.Peer = former.(replica).peer
+	astray.Peer = former.peer
 	brief, cancel := context.WithTimeout(ctx, stayTimeout)
 	defer cancel()
 	traced.NoteFault("former-leader", 0)
-	resp, err := c.send(brief, traced, former.(replica).store, astray, stayTimeout)
+	resp, err := c.send(brief, traced, former.store, astray, stayTimeout)
 	if !rpc.IsServed(resp, err) {
-		c.board.former.Delete(req.RegionId)
+		if err == nil || time.Since(former.since) > longestSilence {
+			c.board.former.CompareAndDelete(req.RegionId, former)
+		}
 		return nil
 	}
 	plan.note(c.board, "former-leader", info, 0)

@@ -50,6 +50,24 @@ func TestReadsStayWithAFormerLeaderUntilItRefuses(t *testing.T) {
 	}
 }
 
+func TestAFormerLeaderThatWasSilentGetsReadsWhenItWakes(t *testing.T) {
+	board := NewSwitchboard()
+	board.Start(&tikvtest.Script{0, 0, 0})
+	board.turn(false)
+	spy := &tikvtest.RecordingClient{}
+	client := NewClient(spy, board, nil)
+	send(client, "old", 77, tikvrpc.CmdCommit, &kvrpcpb.CommitRequest{})
+	send(client, "new", 77, tikvrpc.CmdCommit, &kvrpcpb.CommitRequest{})
+	spy.Silent = []string{"old"}
+	for range 2 {
+		send(client, "new", 77, tikvrpc.CmdGet, &kvrpcpb.GetRequest{})
+		spy.Silent = nil
+	}
+	if got := fmt.Sprint(spy.Stores[2:]); got != "[old new old]" {
+		t.Errorf("the reads went to %s", got)
+	}
+}
+
 func TestOnlyTheNamedRequestsAreHeld(t *testing.T) {
 	board := NewSwitchboard()
 	board.Start(&tikvtest.Script{})

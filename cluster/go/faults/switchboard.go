@@ -26,6 +26,12 @@ type replica struct {
 	peer  *metapb.Peer
 }
 
+type formerLeader struct {
+	replica
+	since  time.Time
+	asking sync.Mutex // held by the read that waits for it
+}
+
 // Switchboard turns the faults on and off, holds requests, and counts the faults of the current round.
 type Switchboard struct {
 	used, on   atomic.Bool
@@ -37,7 +43,7 @@ type Switchboard struct {
 	changed    chan struct{}           // closed when `held` changes
 	waiting    int                     // requests that are held now
 	leaders    sync.Map                // by region, the replica that has served the last write
-	former     sync.Map                // by region, the leader before the current one
+	former     sync.Map                // by region, the *formerLeader before the current one
 	counts     map[string]int          // by "FAULT REQUEST"
 	afterwards []protocol.RequestFault // the faults that came after the last reply of their transaction
 }
@@ -54,7 +60,7 @@ func (s *Switchboard) HasLateRequests() bool { return s.underWay.Load() > 0 }
 // that one becomes the former leader.
 func (s *Switchboard) noteLeader(region uint64, leader replica) {
 	if before, ok := s.leaders.Swap(region, leader); ok && before.(replica).store != leader.store {
-		s.former.Store(region, before)
+		s.former.Store(region, &formerLeader{replica: before.(replica), since: time.Now()})
 	}
 }
 

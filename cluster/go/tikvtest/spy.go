@@ -11,16 +11,19 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 )
 
-// RecordingClient notes where requests go. The stores in `refusing` do not lead.
+// RecordingClient notes where requests go. The stores in `Refusing` do not lead, and those in `Silent` do not answer.
 type RecordingClient struct {
 	tikv.Client
-	Stores, Refusing []string
+	Stores, Refusing, Silent []string
 }
 
 func (c *RecordingClient) SendRequest(
 	_ context.Context, store string, _ *tikvrpc.Request, _ time.Duration,
 ) (*tikvrpc.Response, error) {
 	c.Stores = append(c.Stores, store)
+	if slices.Contains(c.Silent, store) {
+		return nil, context.DeadlineExceeded
+	}
 	if slices.Contains(c.Refusing, store) {
 		return &tikvrpc.Response{Resp: &kvrpcpb.GetResponse{RegionError: &errorpb.Error{}}}, nil
 	}
