@@ -241,7 +241,7 @@ class DeafLeader(_Aimed):
     """The leader hears the other stores late, so it learns late that it leads no more. Clients reach it at once."""
 
     kind = "deaf-leader"
-    first_ns = 2 * SECOND
+    first_ns = 3 * SECOND
     LATE_MS: ClassVar = 800  # well below the time until an election, also with the settings of --deep
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
@@ -258,7 +258,7 @@ class LateHeir(_Aimed):
     """The next leader hears PD late, and the first requests that it gets are writes from before the change."""
 
     kind = "late-heir"
-    first_ns = 7 * SECOND
+    first_ns = 1 * SECOND
     LATE_MS: ClassVar = 1_500
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
@@ -266,10 +266,11 @@ class LateHeir(_Aimed):
 
         The writes are released shortly after PD gets the order for the change. Ignores ``place``.
 
-        PD's report of the change is late too, so the writes do not wait for it.
+        The old leader first has time to serve reads of their keys. PD's report of the change is late too, so the
+        writes do not wait for it.
         """
         late = [late_links(topology.pds, next_leader, self.LATE_MS)]
-        return Trap(late, caught=("prewrite", "write"), shielded=next_leader, before_s=0.2, release_s=0.4, after_s=0.4)
+        return Trap(late, caught=("prewrite", "write"), shielded=next_leader, before_s=0.6, release_s=0.4, after_s=0.4)
 
 
 class OpenLocks(_Aimed):
@@ -278,7 +279,7 @@ class OpenLocks(_Aimed):
     kind = "open-locks"
     needs = (AIM_AT_CHANGES, DISTURB_REQUESTS)
     changes = (*["snapshot"] * 6, "split", "merge")
-    first_ns = 12 * SECOND
+    first_ns = 2 * SECOND
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
         """Return a plan to hold a region's commits, rollbacks and lock resolutions while it changes.

@@ -18,7 +18,7 @@ from quorumquake.nemesis.raft_triggers import sleep_ms
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
-FIRST_NS: Final = 14 * SECOND  # after the first of each other aimed fault, because it takes the longest
+FIRST_NS: Final = 4 * SECOND  # after the first of each other aimed fault
 EVERY_NS: Final = 45 * SECOND
 ELECTION_TICKS: Final = 40  # an election begins after at most 20, and may need a second attempt
 WRITES_MS: Final = 1_500  # for the clients to find the new leader, and to commit there

@@ -32,6 +32,7 @@ PATIENCE_NS: Final = 30 * SECOND  # the longest wait for the clients to recover;
 CALM_WAIT_NS: Final = 15 * SECOND  # the longest that a fault waits for a calm cluster
 IN_ORDER_NS: Final = 300 * MILLISECOND  # the longest that a written step waits for one with the same name
 LATE_MS: Final = "late_ms"  # in the value of a written fault that starts more than a second after its time
+_CALM_START_SHARE: Final = 1 / 8  # of the time limit
 _AT_A_MAJORITY: Final = ("majority", "stores", "pds", "all")
 
 
@@ -95,6 +96,7 @@ class ScheduleGenerator:
         self._added: dict[int, int] = {}  # by ``add``, each with its earliest stop
         self._plan(self._steps.free)
         self._attempts: Counter[tuple[str, object]] = Counter()  # that have failed, by the key of the operation
+        self._turns: Counter[str] = Counter()  # the operations that have begun, by name
         self._verified: set[str] = set()  # the kinds of which a fault was verified
         self._origin: int | None = None
         self._open: dict[tuple[str, object], tuple[Op, int]] = {}  # the operations under way, and when they began
@@ -162,7 +164,7 @@ class ScheduleGenerator:
             self._turn.fault_id = next((each.fault_id for each in due if each.fault_id in self._outages), None)
         if any(each.is_start and each.fault_id == self._turn.fault_id for each in due):
             self._agenda.stop_by(now + RETRY_NS)
-        for entry in sorted(due, key=lambda each: self._needs_calm(each.op)):  # a run can be valid without those
+        for entry in sorted(due, key=lambda each: self._rank(each.op, now)):
             op = entry.op
             if not self._must_wait(op, now):
                 self._begin(entry, now)
@@ -174,8 +176,20 @@ class ScheduleGenerator:
             following = now + POLL_NS
         return later(ctx, self._origin + following)
 
+    def _rank(self, op: Op, now: int) -> int:
+        """Return where an operation stands among those that are due; the lowest comes first.
+
+        Faults that need a calm cluster come last, because a run can be valid without them, and their kinds take turns.
+        But the start is the calmest time of a run, so there each of these kinds has its first turn before all others.
+        """
+        if not self._needs_calm(op):
+            return 0
+        turns = self._turns[op.f]
+        return -1 if not turns and now < self._limit * _CALM_START_SHARE else 1 + turns
+
     def _begin(self, entry: AgendaEntry, now: int) -> None:
         self._agenda.remove(entry)
+        self._turns[entry.op.f] += 1
         self._open[_key(entry.op)] = (entry.op, now)
         if entry.op.f != WAIT_FOR:
             self._reach(self._faults[entry.fault_id], "begun" if entry.is_start else "ending", now)
