@@ -26,7 +26,7 @@ UNIFORM: Final = "uniform"
 SPREAD: Final = "spread"
 
 _ACROSS_CHANCE: Final = (1, 3)  # that a transfer joins two regions; only the others can commit in one phase
-_CONFLICT_CHANCE: Final = (1, 6)  # that a transfer may take an account which an open transfer uses
+_CONFLICT_CHANCE: Final = (1, 4)  # that a transfer may take an account which an open transfer uses
 _READ_ACCOUNTS: Final = 4  # of a partial read
 
 
@@ -104,6 +104,12 @@ class SpreadOperations(MainOperations):
     def __init__(self, workload: TxnWorkload, partial_read: Callable[[Stream], tuple[str, Any]]) -> None:
         super().__init__(workload)
         self._partial_read = partial_read
+
+    def _reads(self, ctx: Context, thread: int | str, stream: Stream) -> bool:
+        """Give the writing threads the whole share of reads too, because a read of all accounts takes far longer."""
+        del ctx
+        share = self._workload.read_share
+        return bool(share) and (is_reading_thread(thread) or stream.below(100) < share)
 
     def _draw_read(self, ctx: Context, thread: int | str, stream: Stream) -> tuple[str, Any]:
         if is_reading_thread(thread) or client_threads(ctx) < READER_EVERY:
