@@ -224,6 +224,7 @@ class Stalls(RecordedCheck):
         async with self._watching, contextlib.AsyncExitStack() as stack:
             with self._noting_failure():
                 if self._prober is not None:
+                    self._prober.hurries = not self.spec.simulated  # a simulation does not wait
                     if has_run and self._looks_first:
                         await self._prober.probes.cancel_orders()
                         await FirstLookProbe(self._prober, self.spec.time_limit_ns // MILLISECOND).look(PATIENCE)

@@ -17,7 +17,7 @@ from quorumquake.harness.stalls.record import ProbeRecord
 from quorumquake.harness.stalls.routing import DEADLINE_S, Deadlines, Reply, Request, Router
 from quorumquake.harness.system.aio import all_of
 
-SWEEP_NS: Final = SECOND  # at least
+SWEEP_NS: Final = SECOND
 _BEAT_NS: Final = 250 * MILLISECOND  # how often the harness measures its own lag
 _STALE_MS: Final = 10_000  # the longest ``tso-update-physical-interval`` that PD allows
 _TIMESTAMPS: Final[Subject] = ("timestamps", 0, "")
@@ -38,6 +38,7 @@ class Prober:
         stalls: what the record proves so far.
         routes: the regions, as PD last reported them.
         ts: the last timestamp of PD.
+        hurries: whether a sweep ends at once if it passes after one that failed. Others last for ``SWEEP_NS``.
     """
 
     def __init__(
@@ -57,6 +58,8 @@ class Prober:
         self._numbers = itertools.count()
         self._pd = ""  # the member that gave the last timestamp
         self.ts = 0
+        self.hurries = False
+        self._has_failed = False
         self._lag_ns = 0
         self._hanging: set[str] = set()  # the servers whose disk hangs, and which still answer
         self._resolved: dict[int, tuple[str, int]] = {}  # each region's last resolved timestamp, with its store
@@ -85,7 +88,9 @@ class Prober:
             before_sync = self.clock.now()
             await self.record.sync()
             sync_ns = self.clock.now() - before_sync
-            await self.clock.sleep_until(start + SWEEP_NS)
+            had_failed, self._has_failed = self._has_failed, any(attempt.error for attempt in attempts)
+            if not (self.hurries and had_failed and not self._has_failed):
+                await self.clock.sleep_until(start + SWEEP_NS)
         finally:
             pings.cancel()
             beats.cancel()
