@@ -111,7 +111,7 @@ class TikvCluster(HostCluster):
         on_step(f"waiting for PD and {stores} stores")
         if self.api.access.keyspace and not boot:
             await check_keyspace(self.api)
-        await wait_until_ready(self.api, stores, check)
+        await wait_until_ready(self.api, stores, check, is_new=boot)
         warnings = [] if boot else await self._readmit_stores(on_step)
         refusing: set[int] = set()
         leading: set[int] = set()
@@ -121,7 +121,7 @@ class TikvCluster(HostCluster):
         if split_keys:
             on_step("splitting regions and spreading their leaders")
             await split_at(self.api, split_keys)
-            await wait_until_ready(self.api, stores, check)
+            await wait_until_ready(self.api, stores, check, is_new=boot)
             refusing = await spread_leaders(self.api, split_keys, leading)
             self.pd.keep_borders(split_keys)
         with contextlib.suppress(PdError):

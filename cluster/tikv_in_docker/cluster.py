@@ -183,9 +183,9 @@ class DockerCluster(ClusterWithAbilities):
             if residue := await self.residue(HARMLESS_MS):
                 hint = f"heal the cluster first: `quorumquake cluster heal {self.layout.name}`"
                 raise EnvironmentFailure(f"{'; '.join(residue)}; {hint}")
-        else:
-            await self._create(on_step)
         self._logs.begin()
+        if self._origin != "existing":
+            await self._create(on_step)
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
@@ -225,7 +225,12 @@ class DockerCluster(ClusterWithAbilities):
             self.facts["upgrade"] = facts | await self._image_ids(self.upgrades.tag)
         # Some settings depend on the version, and a tag can be anything.
         self.setup.version = await version_of_tikv(partial(run_once, self._engine, layout.name), layout.options)
-        await asyncio.gather(*(self._create_host(host) for host in self.hosts.values()))
+        await self._create_hosts("pd")
+        await self.servers.start_all("pd")  # PD elects its leader meanwhile
+        await self._create_hosts("tikv")
+
+    async def _create_hosts(self, role: str) -> None:
+        await asyncio.gather(*(self._create_host(host) for host in self.hosts.values() if host.role == role))
 
     def _create_network(self) -> None:
         name = self.layout.name

@@ -27,7 +27,7 @@ from quorumquake.harness.core.interpreter import words
 from quorumquake.harness.core.op import COLD_KEYS, FINAL, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.deep.lone_key import get_at_safe_ts, put_in_one_phase, split_off
+from quorumquake.harness.deep.lone_key import get_at_safe_ts, put_in_one_phase, splitting_off
 from quorumquake.harness.deep.safe_point import LEAST_REACH_MS, Interleaved
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
 from quorumquake.harness.records.results import Results
@@ -249,10 +249,10 @@ class ColdKeys(Feature):
     async def during_run(self) -> AsyncIterator[None]:
         from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
 
-        async with own_clients(self.run) as stores:
+        async with own_clients(self.run) as stores, contextlib.AsyncExitStack() as stack:
             self._store = ColdStore(stores.open())
             if self._has_lone_key:
-                await split_off(self._store.lone_key, self.run.cluster.faults)
+                await stack.enter_async_context(splitting_off(self._store.lone_key, self.run.cluster.faults))
                 self.settings.lone_key = self._store.lone_key
             self.settings.cold_keys = {**dict(enumerate(self._store.keys)), LONE_KEY: self._store.lone_key}
             yield

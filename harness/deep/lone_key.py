@@ -4,6 +4,9 @@ In the workload's regions, each lock tells TiKV how far a replica must have come
 A one-phase commit writes no lock, so only a region without any shows whether TiKV tracks these commits, too.
 """
 
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from quorumquake.cluster.api import LOGICAL_BITS, Faults
@@ -13,10 +16,20 @@ from quorumquake.nemesis.churn import attempt
 _OLDEST: Final = LEAST_REACH_MS // 2 << LOGICAL_BITS  # the age of a safe timestamp that is still worth a read
 
 
-async def split_off(key: bytes, faults: Faults) -> None:
-    """Give a key its own region. If PD refuses, the run goes on, and the key can reveal fewer bugs."""
-    for border in (key, key + b"~"):
-        await attempt(faults.split_region(border))
+@contextlib.asynccontextmanager
+async def splitting_off(key: bytes, faults: Faults) -> AsyncIterator[None]:
+    """Give a key its own region while the block runs. If PD refuses, the key can reveal fewer bugs."""
+
+    async def split() -> None:
+        for border in (key, key + b"~"):
+            await attempt(faults.split_region(border))
+
+    orders = asyncio.create_task(split())
+    try:
+        yield
+    finally:
+        orders.cancel()
+        await asyncio.wait([orders])
 
 
 async def put_in_one_phase(store: Any, key: bytes, value: bytes) -> int:

@@ -231,6 +231,8 @@ class LiveRun:
         await asyncio.to_thread(
             prepare_library, self._spec.client, partial(asyncio.get_running_loop().call_soon_threadsafe, step)
         )
+        if self._spec.cluster_choice.new_servers:
+            pool.warm_up(self._cluster.pd_addresses, facilities_of(self._cluster).routes, self._access())
         try:
             await self._cluster.start(splits, step)
         except RegionsNotReady:
@@ -247,14 +249,16 @@ class LiveRun:
         if facilities.recipe:
             await pool.start((), recipe=facilities.recipe)
         else:
-            access = replace(Access.of(self._spec), names=facilities.names)
-            await pool.start(self._cluster.pd_addresses, routes=facilities.routes, access=access)
+            await pool.start(self._cluster.pd_addresses, routes=facilities.routes, access=self._access())
             step("connecting the clients")
             await pool.call("probe")
             if self._hosts is not None:  # the first change of a cluster that is not ours
                 await self._hosts.occupy(splits, step)
         step("writing the initial values")
         await pool.call("setup")
+
+    def _access(self) -> Access:
+        return replace(Access.of(self._spec), names=facilities_of(self._cluster).names)
 
     def _why_not_begin(self) -> str:
         return "the run was stopped before it began" if self._stop.requested or self._alarm else ""

@@ -132,6 +132,17 @@ class WorkerPool:
         """Let the clients append their requests to this file. Call it before ``start``."""
         self._job = msgspec.structs.replace(self._job, trace=str(path.absolute()))
 
+    def warm_up(self, addresses: tuple[str, ...], routes: Sequence[str], access: Access) -> None:
+        """Let the fork server import its modules while the cluster starts. ``start`` keeps it if these values stay."""
+        self._use_job(addresses=addresses, routes=tuple(routes), access=access)
+
+    def _use_job(self, **changes: Any) -> None:
+        job = msgspec.structs.replace(self._job, **changes)
+        if self._forker is None or job != self._job:
+            if self._forker is not None:
+                self._forker.close()
+            self._job, self._forker = job, ForkServer(job, self._log)
+
     async def start(
         self,
         addresses: tuple[str, ...],
@@ -145,8 +156,7 @@ class WorkerPool:
         Raises:
             EnvironmentFailure: they do not start.
         """
-        self._job = msgspec.structs.replace(self._job, addresses=addresses, routes=routes, recipe=recipe, access=access)
-        self._forker = ForkServer(self._job, self._log)
+        self._use_job(addresses=addresses, routes=tuple(routes), recipe=recipe, access=access)
         processes = client_processes("" if recipe else self._job.client, self._busy_clients)
         self._connections = [self._connect({}, 0) for _ in range(processes)]
         try:

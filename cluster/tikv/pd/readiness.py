@@ -17,7 +17,7 @@ SPREAD_S: Final = 30.0
 STABLE_S: Final = 1.0  # without a change of the regions: a new cluster first splits off PD's own ranges
 STUCK_S: Final = 15.0  # without a change of the regions, before the disks are suspected; stores report every 10 s
 _KNOCK_S: Final = 3.0
-_PAUSE_S: Final = 0.2
+_PAUSE_S: Final = 0.1
 
 
 async def wait_for_leader(api: PdApi, addresses: Sequence[str], check_alive: Callable[[], Awaitable[None]]) -> None:
@@ -50,8 +50,13 @@ async def _accepts(address: str) -> bool:
     return False
 
 
-async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Awaitable[None]]) -> None:
+async def wait_until_ready(
+    api: PdApi, stores: int, check_alive: Callable[[], Awaitable[None]], *, is_new: bool = False
+) -> None:
     """Wait for a PD leader, ``stores`` stores, and regions that have all replicas and do not change any more.
+
+    PD splits its own ranges off before it adds a replica. So if the cluster ``is_new`` and has several replicas, the
+    wait ends as soon as they are complete.
 
     Raises:
         EnvironmentFailure: the cluster is not ready in time, or ``check_alive`` raises it.
@@ -65,7 +70,8 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
         if regions != before:
             before = regions
             stable_since = time.monotonic()
-        if not missing and time.monotonic() - stable_since >= STABLE_S:
+        is_replicated = is_new and all(len(region.voters) == len(region.stores) > 1 for region in regions)
+        if not missing and (is_replicated or time.monotonic() - stable_since >= STABLE_S):
             return
         if missing and time.monotonic() - stable_since >= STUCK_S:
             with contextlib.suppress(PdError):
