@@ -41,8 +41,9 @@ class Trap(NamedTuple):
 
     late: Sequence[Impaired] = ()  # the delayed links
     caught: Sequence[str] = ()  # the kinds of requests to the region that are held; the order waits for one of them
-    shielded: str = ""  # after the catch, other kinds of requests to this store and its other regions wait too
-    before_s: float = 0  # from the catch to the order
+    gather_s: float = 0  # after the catch, for further requests to be caught
+    shielded: str = ""  # after that, other kinds of requests to this store and its other regions wait too
+    before_s: float = 0  # from then to the order
     release_s: float | None = None  # from the order to the release of ``caught``; None: when PD reports the change
     after_s: float = 0  # from the release until the fault may end
 
@@ -180,6 +181,7 @@ async def _inject_during_change(
         began = clock.time()
         if caught and not await _catch(requests, caught):
             return None
+        await asyncio.sleep(trap.gather_s)
         await requests.hold([*caught, *shield])
         await asyncio.sleep(trap.before_s)
         if not await is_ready():
@@ -266,11 +268,12 @@ class LateHeir(_Aimed):
 
         The writes are released shortly after PD gets the order for the change. Ignores ``place``.
 
-        The old leader first has time to serve reads of their keys. PD's report of the change is late too, so the
-        writes do not wait for it.
+        PD's report of the change is late too, so the writes do not wait for it. Several writes gather first, because
+        soon after the shield all clients wait, and only few reads of their keys still reach the old leader.
         """
         late = [late_links(topology.pds, next_leader, self.LATE_MS)]
-        return Trap(late, caught=("prewrite", "write"), shielded=next_leader, before_s=0.6, release_s=0.4, after_s=0.4)
+        writes = ("prewrite", "write")
+        return Trap(late, writes, gather_s=0.4, shielded=next_leader, before_s=0.3, release_s=0.4, after_s=0.4)
 
 
 class OpenLocks(_Aimed):
