@@ -22,7 +22,13 @@ from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd.leader_moves import PdLeaderMoves
 from quorumquake.cluster.tikv.pd.operations import PdFaults
-from quorumquake.cluster.tikv.pd.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.pd.readiness import (
+    split_at,
+    spread_leaders,
+    wait_for_leader,
+    wait_for_votes,
+    wait_until_ready,
+)
 from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.config.library_facts import Library
@@ -112,6 +118,8 @@ class TikvCluster(HostCluster):
         if self.api.access.keyspace and not boot:
             await check_keyspace(self.api)
         await wait_until_ready(self.api, stores, check, is_new=boot)
+        if boot and split_keys:
+            await wait_for_votes(self.api, self.facilities().timers().election_ms / 2 / 1000)  # the shortest timeout
         warnings = [] if boot else await self._readmit_stores(on_step)
         refusing: set[int] = set()
         leading: set[int] = set()

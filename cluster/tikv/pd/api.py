@@ -236,6 +236,11 @@ class PdApi:
         found = await self._ask("GET", "/stores")
         return [_store(entry, self.location_keys) for entry in found.get("stores") or ()]
 
+    async def last_store_start(self) -> int:
+        """Return when the newest store started, in whole seconds since 1970 by its clock; 0 if no store says."""
+        found = (await self._ask("GET", "/stores")).get("stores") or ()
+        return max([0, *(entry["store"].get("start_timestamp", 0) for entry in found)])
+
     async def store(self, store_id: int) -> StoreInfo:
         """Return one store, even if it is a tombstone."""
         return _store(await self._ask("GET", f"/store/{store_id}"), self.location_keys)

@@ -126,6 +126,17 @@ async def _find_missing(api: PdApi, stores: int) -> tuple[str, list[PdRegion]]:
     return (f"{lacking} of {len(regions)} regions lack replicas" if lacking else ""), regions
 
 
+async def wait_for_votes(api: PdApi, no_vote_s: float) -> None:
+    """Wait until all stores vote, which they do only ``no_vote_s`` after their start (tikv#15035).
+
+    A region that splits earlier loses its first election, and has no leader for up to twice that time.
+    """
+    with contextlib.suppress(PdError):
+        if await api.replicas() > 1:
+            left_s = await api.last_store_start() + 1 + no_vote_s - time.time()
+            await asyncio.sleep(min(max(left_s, 0), no_vote_s))  # the clock of a remote engine may differ
+
+
 async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
     """Split regions at these keys, and wait until PD reports all of the new regions.
 

@@ -14,6 +14,21 @@ STORES = (1, 2, 3)
 
 
 @pytest.mark.parametrize(
+    ("replicas", "started", "waits_s"),
+    [(3, 996, [7]), (3, 980, [0]), (3, 0, [0]), (3, 5000, [10]), (1, 996, [])],
+    ids=["young", "old", "unknown", "clock ahead", "no election"],
+)
+def test_a_new_cluster_splits_only_when_its_stores_vote(monkeypatch, replicas, started, waits_s):
+    monkeypatch.setattr(readiness, "time", SimpleNamespace(time=lambda: 1000))
+    monkeypatch.setattr(readiness, "asyncio", clock := AsyncMock())
+    api = AsyncMock()
+    api.replicas.return_value = replicas
+    api.last_store_start.return_value = started
+    asyncio.run(readiness.wait_for_votes(api, 10))
+    assert [call.args[0] for call in clock.sleep.call_args_list] == waits_s
+
+
+@pytest.mark.parametrize(
     ("lagging", "full", "expected"),
     [
         ([(3,), ()], [], RegionsNotReady),
