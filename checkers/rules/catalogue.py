@@ -1,4 +1,38 @@
-"""The name and the sentence of each rule. docs/reference/rules.md adds their sources and exceptions."""
+"""The name and the sentence of each rule. docs/checks.md has them for users.
+
+The sources are the Raft paper, the invariants of ``DistributedTransaction``, ``CollapseRollbacks`` and ``RaftMerge`` in
+pingcap/tla-plus, and functions of TiKV at commit 8e964719:
+
+- ``one-leader``: paper, 5.2
+- ``one-vote``: paper, 5.2
+- ``logs-match``: paper, 5.3
+- ``leader-complete``: paper, 5.4
+- ``ack-survives``: paper, figure 2; TLA+ ``LogInvariant``
+- ``read-index``: paper, 8
+- ``read-index-term``: paper, 8; ``Peer::step``
+- ``epochs-grow``: ``check_region_epoch``
+- ``leader-elected``: paper, 5.2 and 6; ``apply_conf_change``
+- ``merge-catches-up``: TLA+ ``MergeLogInvariant``; ``pre_propose_prepare_merge``
+- ``one-lock``: TLA+ ``LockConsistency``
+- ``one-commit-ts``: TLA+ ``CommittedConsistency``
+- ``primary-decides``: TLA+ ``RollbackConsistency``
+- ``rollback-blocks``: TLA+ ``UniqueLockOrWrite``; ``check_for_newer_version``
+- ``commit-stays``: ``make_rollback``
+- ``rollback-protected``: ``rollback_lock``
+- ``min-commit-ts``: ``actions::commit``
+- ``commit-above-reads``: ``async_commit_timestamps``
+- ``safe-ts``: ``Resolver::resolve``; ``merge_safe_ts``
+
+The rules of transactions judge only applied entries, and leave out what TiKV allows or no message shows:
+
+- all: records that TiKV may have removed: those at or below the safe point, and unprotected rollbacks
+- ``one-lock``: shared locks, and pessimistic locks that stay in the leader's memory
+- ``rollback-blocks``: pessimistic transactions
+- ``commit-above-reads``: stale reads, reads at the highest timestamp, scans of another epoch of the region, and reads
+  that ended after the prewrite was sent
+- ``safe-ts``: pipelined transactions, commits that only lock or whose lock is not in the record, and whether a merge's
+  source kept the safe timestamps that its target announced before the merge
+"""
 
 from typing import Final
 

@@ -1,6 +1,17 @@
 // Package table reads the table of the workload `table` through the coprocessor, as TiDB does.
 //
-// It sends only requests that TiDB can send; docs/reference/table.md cites the source for each.
+// It sends only requests that TiDB can send, by these rules from pkg/ of TiDB:
+//   - Ranges ascend, also in a descending scan. A limit below the size of a page turns pages off.
+//     (store/copr/coprocessor.go: buildCopTasks)
+//   - The next page begins where the store says that the last one ended, and is twice as large.
+//     (store/copr/coprocessor.go: handleCopPagingResult, calculateRemain)
+//   - A cached answer is offered only for the same request and region, and a timestamp that is not older.
+//     (store/copr/coprocessor.go: buildCacheKey, handleCopCache)
+//   - Only small tasks are batched, for leaders, without pages or order. A task without a result is sent again.
+//     (store/copr/coprocessor.go: checkStoreBatchCopr, handleBatchCopResponse)
+//   - A stale read that meets a lock goes to the leader. (store/copr/coprocessor.go: handleTaskOnce)
+//   - A lookup goes to a leader, without pages, order or the cache. (executor/distsql.go: startIndexWorker;
+//     planner/core: checkIndexLookUpPushDownSupported)
 package table
 
 import (
