@@ -1,4 +1,10 @@
-"""Detects when the faults of a row leave the cluster no way to serve, so that an outage is no failed failover."""
+"""Detects when the faults of a row leave the cluster no way to serve, so that an outage is no failed failover.
+
+A server does not count towards a majority while it is dead, paused or cut off, or while its disk hangs or is full. A
+slow server still counts. After its repair, a server counts again once its replica has caught up, or if no leader is
+elected for 20 s. With DR Auto-Sync, the loss of the second site forces an outage until 20 s after
+``wait-store-timeout``.
+"""
 
 import asyncio
 import itertools
