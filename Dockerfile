@@ -1,4 +1,4 @@
-# The image for runs on Kubernetes (docs/how-to/kubernetes.md): the Job, and the helpers that apply its faults.
+# The image for runs on Kubernetes (docs/kubernetes.md): the Job, and the helpers that apply its faults.
 FROM python:3.15-slim AS wheel
 COPY . /source
 RUN QUORUMQUAKE_WHEEL="linux-$(uname -m)" pip wheel --no-deps --wheel-dir /wheel /source

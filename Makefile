@@ -116,7 +116,7 @@ test-long-and-beds: $(READY)
 all-servers: $(READY)
 	$(LONG) -n 4 --dist loadgroup -m servers
 
-# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/explanation/what-was-tried.md.
+# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/results.md#where-it-has-run.
 test-real: $(READY)
 	@$(BIN)/python -m tests.real
 

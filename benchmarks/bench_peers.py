@@ -2,7 +2,7 @@
 
     python benchmarks/bench_peers.py [--alone] [--keep FOLDER] [--only WORD] [--tries N] [OPERATIONS]
 
-It prints the table of docs/reference/performance.md. quorumquake checks each history twice: from JSON lines alone, and
+It prints the table of docs/results.md. quorumquake checks each history twice: from JSON lines alone, and
 with the ``columns.bin`` that a run records beside them. The histories are those of ``bench_transactions.py`` and
 ``bench_registers.py``. AWDIT (https://github.com/lassemoldrup/AWDIT) gets them in its own format, if `awdit` is on the
 PATH. Porcupine gets the JSON lines, if Go can build ``benchmarks/porcupine``. Other programs disturb the times, so

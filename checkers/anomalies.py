@@ -1,7 +1,7 @@
 """The table of all anomalies: what each one means, which checkers report it, and which models it rules out.
 
 A new anomaly needs an entry here and nowhere else: reports, ``quorumquake list anomalies`` and
-``docs/reference/anomalies.md`` are made from this table.
+``docs/anomalies.md`` are made from this table.
 """
 
 from collections.abc import Mapping

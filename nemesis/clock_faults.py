@@ -150,7 +150,7 @@ INTERVAL_NS: Final = 45 * SECOND
 
 
 class StaleLease(ClockStep):
-    """A ``ClockStep`` at fixed times: a positive control, see docs/reference/faults.md. ``--lease-step`` sizes it.
+    """A ``ClockStep`` at fixed times: a positive control, see docs/faults.md#clocks. ``--lease-step`` sizes it.
 
     Stale reads under this fault are no defect of TiKV. They show that the harness detects a stale read if there is one.
     """

@@ -4,7 +4,7 @@ A sleep is what a scheduler may do to any thread, and a panic is a kill at an ex
 is allowed only where TiKV does the same work later.
 
 Before you add a point, read its place in TiKV. Leave out points that run for each key of a scan or compaction, or where
-a panic forbids the next start. Add the point to docs/reference/failpoints.md, and with its first release to
+a panic forbids the next start. Add the point to docs/faults.md#failpoints, and with its first release to
 ``cluster/tikv/releases.py``.
 """
 

@@ -5,5 +5,5 @@ committed log (``committed.py``), then the entries that were applied (``applied.
 each key (``replay.py``). ``borders.py`` carries what the rules need from one part of a long record to the next.
 
 A new rule needs a line in ``catalogue.py``, and a case in ``tests/support/rule_cases.py``. If it argues that some
-message was never sent, it must ask ``is_whole``. docs/reference/rules.md is the manual.
+message was never sent, it must ask ``is_whole``. docs/checks.md is the manual.
 """

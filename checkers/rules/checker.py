@@ -1,4 +1,4 @@
-"""Checks TiKV's own rules on a record of the messages between its stores. docs/reference/rules.md lists them.
+"""Checks TiKV's own rules on a record of the messages between its stores. docs/checks.md lists them.
 
 A rule is broken only if no unseen event could explain the record. Every other doubtful case counts as undecided.
 """

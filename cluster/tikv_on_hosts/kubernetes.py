@@ -1,4 +1,4 @@
-"""TiKV under TiDB Operator: a cluster with hosts whose nodes are found by their labels (docs/how-to/kubernetes.md)."""
+"""TiKV under TiDB Operator: a cluster with hosts whose nodes are found by their labels (docs/kubernetes.md)."""
 
 import asyncio
 import contextlib

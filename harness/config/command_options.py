@@ -113,7 +113,7 @@ class GuaranteeOptions(Output):
     """What ``quorumquake guarantees`` tests."""
 
     only: tuple[str, ...] = check_option(
-        "none", NAMES, "Promises to test; see 'Test the promises of a payment system' in the manual. [default: all]"
+        "none", NAMES, "Promises to test; see 'Guarantees' in the manual. [default: all]"
     )
     max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
 
@@ -191,7 +191,7 @@ class FuzzOptions(DetailedOutput):
     """What ``quorumquake fuzz`` has besides the options of a run."""
 
     without: tuple[str, ...] = load_option(
-        "none", NAMES, "Kinds of steps to leave out; see 'Search for short programs that break TiKV' in the manual."
+        "none", NAMES, "Kinds of steps to leave out; see 'Fuzz the calls' in the manual."
     )
     vouched: tuple[str, ...] = load_option(
         "none",

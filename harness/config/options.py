@@ -121,7 +121,7 @@ class RunOptions:
         None, DURATION, "How long the link is down before a disaster. [default: 6s]", needs=DOCKER, off=None
     )
     prelude: tuple[str, ...] | None = fault_option(
-        None, PRELUDE, "Steps before a disaster; see 'Disasters' in the manual.", needs=DOCKER, off=None
+        None, PRELUDE, "Steps before a disaster; see 'Choose the moment' in the manual.", needs=DOCKER, off=None
     )
     flashback: str | None = fault_option(
         None,
@@ -170,7 +170,7 @@ class RunOptions:
     zones: str = cluster_option(
         "",
         ZONES,
-        "Spread the nodes over zones with these names; see 'Put nodes in distant zones' in the manual.",
+        "Spread the nodes over zones with these names; see 'Zones' in the manual.",
         off="",
     )
     round_trips: str = cluster_option("", ROUND_TRIPS, "Round-trip times between the zones. [default: 60ms]", off="")
@@ -269,7 +269,7 @@ class RunOptions:
     vary_settings: bool = cluster_option(
         False,
         FLAG,
-        "Draw settings of TiKV from the seed; see 'Make a run deep' in the manual.",
+        "Draw settings of TiKV from the seed; see 'Deep runs' in the manual.",
         needs=DOCKER,
         off=False,
     )
@@ -325,7 +325,7 @@ class RunOptions:
     mapping: str = cluster_option(
         "",
         FILE,
-        "TOML file that describes the requests of that service; see 'Test an HTTP service' in the manual.",
+        "TOML file that describes the requests of that service; see 'The mapping' in the manual.",
         off="",
     )
     upgrade_to: str = fault_option(
@@ -341,7 +341,7 @@ class RunOptions:
     epoch_size: int | None = check_option(
         None,
         whole_number(10),
-        "Operations after which a run goes on with fresh keys; see 'Run for a day' in the manual."
+        "Operations after which a run goes on with fresh keys; see 'Long runs' in the manual."
         " [default: 1000000, then fewer]",
         off=None,
     )

@@ -40,7 +40,7 @@ class BrokenRule(msgspec.Struct, frozen=True):
     """The breaches of one rule that have the same cause.
 
     Attributes:
-        rule: its name in docs/reference/rules.md.
+        rule: its name in docs/checks.md#rules-of-raft-and-percolator.
         cause: ``FORGOTTEN_LOCK`` if the record proves that cause; otherwise empty.
         count: the number of breaches. ``breaches`` has up to 200 of them, and at least one.
         recognised: the shipped finding with this cause.

@@ -1,4 +1,4 @@
-"""The limits on input. docs/reference/limits.md has the same table for users.
+"""The limits on input. docs/verdicts.md#limits-on-input has the same table for users.
 
 A reader checks a limit before it spends the time or the memory that the limit protects.
 """

@@ -1,4 +1,4 @@
-"""The files of a run with epochs. docs/reference/run-folder.md describes them for users.
+"""The files of a run with epochs. docs/formats.md describes them for users.
 
 Each epoch has a folder with a history of its own, in the format of a short run. It has copies of the entries of the
 nemesis from its time. The common history has all entries of the nemesis, the set-ups, and the reads of old epochs.

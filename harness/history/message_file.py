@@ -1,4 +1,4 @@
-"""The files of the record of messages. docs/reference/message-record.md describes them."""
+"""The files of the record of messages. docs/formats.md#requests-and-messages describes them."""
 
 import zlib
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The files of the request trace. docs/reference/request-trace.md describes them.
+"""The files of the request trace. docs/formats.md#requests-and-messages describes them.
 
 Each Go program collects its latest requests in a *buffer*: a file that it maps into its memory, so that a kill loses
 nothing. From there it appends compressed blocks to the trace.

@@ -1,4 +1,4 @@
-"""What a store must give back, and the entries of ``usage.jsonl``. docs/reference/leaks.md has TiKV's promises."""
+"""What a store must give back, and the entries of ``usage.jsonl``. docs/checks.md#leaks describes the check."""
 
 from typing import Final, NamedTuple
 

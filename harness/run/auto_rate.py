@@ -21,7 +21,7 @@ from quorumquake.workloads.parts.spread_load import SPREAD
 CLIENTS_PER_CORE: Final = 8  # clients mostly wait, for locks and for faults
 MOST_CLIENTS: Final = 40  # more would mostly wait for each other: the workloads have few keys
 
-# Check and report may take a minute and 2 GB. docs/reference/performance.md has the measurements.
+# Check and report may take a minute and 2 GB. docs/results.md#speed-and-memory has the measurements.
 CHECK_S: Final = 60
 CHECK_BYTES: Final = 2 * GB
 SECONDS_PER_OPERATION: Final = 100e-6

@@ -2,7 +2,7 @@
 
 A *probe* is one request, and a *sweep* is the probes that run at the same time. ``settle`` is the operation that ends a
 run; its *first look* writes nothing, because a write can cure a stall. Stored results name the checker of the probes
-``progress``, and the checker of that operation ``settling``. docs/reference/stalls.md is the manual.
+``progress``, and the checker of that operation ``settling``. docs/checks.md#stalls is the manual.
 
 Start at ``feature.py``. ``prober.py`` runs the sweeps, ``watch.py`` chooses the probes beside the workload, and
 ``steps.py`` has the steps of ``settle``. The probes reach real and simulated servers through ``cluster/api/stalls.py``.

@@ -1,4 +1,4 @@
-"""Runs the programs of the workload ``storm`` beside its load; docs/reference/storms.md is the manual.
+"""Runs the programs of the workload ``storm`` beside its load; docs/checks.md#storms is the manual.
 
 A storm is a workload, the feature in ``feature.py``, and one long operation of the nemesis. ``nemesis/storm/`` draws
 and

@@ -16,7 +16,7 @@ from quorumquake.reports.compare.upgrade_costs import NodeCost
 from quorumquake.reports.statistics.measures import WRITES_DOWN
 
 ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference
-SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/how-to/releases.md names it
+SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/compare.md names it
 WORSE: Final = "worse"
 BETTER: Final = "better"
 SAME: Final = "no difference"

@@ -24,7 +24,7 @@ from quorumquake.reports.terminal.text_table import table_lines
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
 # What PostgreSQL and TiDB call the levels. Other databases mean another level by "repeatable read".
-# See docs/explanation/checkers.md.
+# See docs/verdicts.md#consistency-models.
 SQL: Final[Mapping[str, str]] = {
     READ_UNCOMMITTED: "read uncommitted",
     READ_COMMITTED: "read committed",

@@ -56,7 +56,7 @@ def test_other_clusters_are_refused_before_any_connection(cluster):
 
 
 def test_the_page_lists_every_point():
-    page = (Path(__file__).parents[2] / "docs/reference/failpoints.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/faults.md").read_text()
     assert [name for name in FailpointDelay.allowed if f"`{name}`" not in page] == []
 
 

@@ -1,4 +1,4 @@
-"""Writes the tables of the manual that come from the code. ``make docs`` runs it.
+"""Writes the tables and lists of the manual that come from the code. ``make docs`` runs it.
 
 A page marks each such table with ``<!-- generated: NAME -->`` and ``<!-- end -->``; ``TABLES`` has the names.
 """
@@ -36,6 +36,8 @@ from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 MARKED = re.compile(r"(<!-- generated: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
+USUAL_CLAIM = "strict-serializable"
+ORDER_WORDS = {"process": "the order of one process", "realtime": "real time"}
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -53,16 +55,33 @@ def wrapped(text: str) -> str:
     return textwrap.fill(text, 120, break_on_hyphens=False, break_long_words=False) + "\n"
 
 
+def items(lines: Iterable[str]) -> str:
+    """Return a list in Markdown."""
+    return "".join(f"- {line}\n" for line in lines)
+
+
 def options_of(command: click.Command) -> list[click.Option]:
     return [each for each in command.params if isinstance(each, click.Option)]
 
 
+def anchor_of(heading: str) -> str:
+    """Return the anchor that GitHub and MkDocs make for a heading."""
+    return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+
+
+def has_section(page: str, title: str) -> bool:
+    """Return whether a page has this heading outside its generated parts."""
+    return f"## {title}\n" in MARKED.sub("", page)
+
+
 def link_to(title: str) -> str:
-    """Return a link from a page in ``reference/`` to the page with this title."""
-    for page in DOCS.rglob("*.md"):
-        if page.read_text(encoding="utf-8").startswith(f"# {title}\n"):
-            return f"[{title}](../{page.relative_to(DOCS)})"
-    raise LookupError(f"the help names the page {title!r}, but no page of the manual has this title")
+    """Return a link to the page of the manual with this title, or else to the only section with this heading."""
+    pages = {page.name: page.read_text(encoding="utf-8") for page in DOCS.glob("*.md")}
+    found = [name for name, text in pages.items() if text.startswith(f"# {title}\n")]
+    found = found or [f"{name}#{anchor_of(title)}" for name, text in pages.items() if has_section(text, title)]
+    if len(found) != 1:
+        raise LookupError(f"the help names {title!r}, but {len(found)} pages or sections have this title")
+    return f"[{title}]({found[0]})"
 
 
 def as_markdown(help_text: str) -> str:
@@ -89,15 +108,15 @@ def meaning(option: click.Option) -> str:
     return " ".join(filter(None, (sentence(option), values and f"{values}.", default and f"Default: {default}.")))
 
 
-def option_table(options: Iterable[click.Option]) -> str:
-    return table(("option", "meaning"), [(code(option.opts[:1]), meaning(option)) for option in options])
+def option_list(options: Iterable[click.Option]) -> str:
+    return items(f"{code(option.opts[:1])}: {meaning(option)}" for option in options)
 
 
 def run_options() -> str:
     sections = []
     for heading, options in options_by_heading(cli.commands["run"].params).items():
         title = "General" if heading == Group.GENERAL else heading.partition(" (")[0]
-        sections.append(f"### {title}\n\n{option_table(options)}")
+        sections.append(f"### {title}\n\n{option_list(options)}")
     return "\n".join(sections)
 
 
@@ -110,89 +129,87 @@ def leaves(command: click.Command, words: str) -> Iterator[tuple[str, click.Comm
         yield words, command
 
 
-def command_section(words: str, command: click.Command) -> str:
-    """Describe a command. Options that mean the same as for ``run`` are only named."""
-    of_run = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
-    own = [each for each in options_of(command) if (each.opts[0], sentence(each)) not in of_run]
-    shared = code(each.opts[0] for each in options_of(command) if each not in own)
+def command_section(words: str, command: click.Command, explained: set[tuple[str, str]]) -> str:
+    """Describe a command, and those of its options that ``explained`` lacks. Adds them to ``explained``."""
+    own = {(each.opts[0], sentence(each)): each for each in options_of(command)}
+    new = [option for key, option in own.items() if key not in explained]
+    explained.update(own)
     context = click.Context(command)
     arguments = [each.make_metavar(context) for each in command.params if isinstance(each, click.Argument)]
-    usage = " ".join(["quorumquake", words, *arguments])
-    parts = [f"#### {words}\n", f"`{usage}`\n", wrapped(as_markdown(" ".join(command.help.split())))]
-    if own:
-        parts.append(option_table(own))
-    if shared:
-        parts.append(wrapped(f"It shares these options with `run`: {shared}."))
-    return "\n".join(parts)
+    usage = " ".join([words, *arguments])
+    parts = [f"### `{usage}`\n", wrapped(as_markdown(" ".join(command.help.split()))), option_list(new)]
+    return "\n".join(filter(None, parts))
 
 
 def other_commands() -> str:
-    """Describe all commands but ``run``, by task."""
-    sections = []
-    for task, names in COMMANDS_BY_TASK.items():
-        sections.append(f"### {task}\n")
-        for name in names:
-            if name != "run":
-                sections += [command_section(*leaf) for leaf in leaves(cli.commands[name], name)]
-    return "\n".join(sections)
+    """Describe all commands but ``run``, in the order of the help. Each option is explained once."""
+    explained = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
+    names = [name for names in COMMANDS_BY_TASK.values() for name in names if name != "run"]
+    return "\n".join(command_section(*leaf, explained) for name in names for leaf in leaves(cli.commands[name], name))
 
 
 def faults() -> str:
-    rows = [
-        (code([name]), code(each.kinds) if each.kinds != (name,) else "", each.summary)
+    lines = [
+        f"`{name}`{f' ({code(each.kinds)})' if each.kinds != (name,) else ''}: {each.summary}."
         for name, each in NEMESES.items()
     ]
     in_all = code(name for name, each in NEMESES.items() if each.in_all and name != CONNECTION_CUT)
-    note = f"`all` stands for {in_all}, as far as the cluster has them. On SQL it also includes `{CONNECTION_CUT}`."
-    return table(("name", "kinds", "what happens"), rows) + "\n" + wrapped(note)
+    return items(lines) + "\n" + wrapped(f"The set `all` has {in_all}, and on SQL also `{CONNECTION_CUT}`.")
 
 
 def workloads() -> str:
-    rows = []
-    for name, workload in WORKLOADS.items():
-        reads = "".join(str(option.default) for option in workload.OPTIONS if option.name == "read_share")
-        rows.append((code([name]), summary(workload), workload.claim, reads))
-    return table(("workload", "what it does", "claim", "reads"), rows)
+    return items(
+        f"`{name}`{'' if each.claim == USUAL_CLAIM else f' ({each.claim})'}: {summary(each)}."
+        for name, each in WORKLOADS.items()
+    )
 
 
 def workload_options() -> str:
-    """List the options, each with the workloads that share its default. Two options have tables of their own."""
+    """List the options, each with the workloads that share its default. The mistakes have a list of their own."""
     users: dict[tuple[str, str], dict[str, list[str]]] = {}
     for name, workload in WORKLOADS.items():
         for option in workload.OPTIONS:
-            if option.name not in ("read_share", "mistake"):
+            if option.name != "mistake":
                 text = option.help + (f": {code(option.choices)}" if option.choices else "")
                 users.setdefault((option.name, text), {}).setdefault(str(option.default), []).append(name)
-    rows = [
-        (code([name]), text, "; ".join(f"{default} in {code(names)}" for default, names in defaults.items()))
+    return items(
+        f"`{name}`: {text} ({'; '.join(f'{default} in {code(names)}' for default, names in defaults.items())})."
         for (name, text), defaults in users.items()
-    ]
-    return table(("option", "meaning", "default"), rows)
+    )
 
 
 def mistakes() -> str:
-    rows = [
-        (code([name]), code([mistake]), text)
+    return items(
+        f"`{mistake}` (`{name}`): {text}"
         for name, workload in WORKLOADS.items()
         for mistake, text in workload.MISTAKES.items()
-    ]
-    return table(("workload", "mistake", "what is wrong"), rows)
+    )
 
 
 def anomalies() -> str:
     sections = []
     for title, group in GROUPS.items():
-        width = 3 if any(entry.breaks for entry in group.values()) else 2
-        rows = [(code([name]), entry.sentence, entry.breaks or "")[:width] for name, entry in group.items()]
+        lines = [
+            f"`{name}`{f' ({entry.breaks})' if entry.breaks else ''}: {short_sentence(name)}"
+            for name, entry in group.items()
+        ]
         checkers = dict.fromkeys(name for entry in group.values() for name in entry.checkers.split(", "))
-        listed = wrapped(f"Checkers: {code(checkers)}.")
-        sections.append(f"## {title}\n\n{table(('name', 'meaning', 'rules out')[:width], rows)}\n{listed}")
+        sections.append(f"## {title}\n\n{items(lines)}\n{wrapped(f'Checkers: {code(checkers)}.')}")
     return "\n".join(sections)
 
 
+def short_sentence(anomaly: str) -> str:
+    """Return the sentence of an anomaly. One that only adds an order to a cycle refers to that cycle."""
+    text = ANOMALIES[anomaly].sentence
+    cycle, _, order = anomaly.rpartition("-")
+    if order in ORDER_WORDS and cycle in ANOMALIES and text.startswith(ANOMALIES[cycle].sentence):
+        return f"`{cycle}`, by {ORDER_WORDS[order]}."
+    return text
+
+
 def bugs() -> str:
-    rows = [(code([name]), bug.summary, bug.seen_in.partition(" (")[0]) for name, bug in BUGS.items()]
-    return table(("bug", "what is wrong", "seen in"), rows)
+    origins = {name: bug.seen_in.partition(" (")[0] for name, bug in BUGS.items()}
+    return items(f"`{name}` ({origin})" if "#" in origin else f"`{name}`" for name, origin in origins.items())
 
 
 def promises() -> str:
@@ -204,7 +221,7 @@ def promises() -> str:
 
 
 def states() -> str:
-    return table(("state", "runs in which"), [(code([name]), text) for name, text in STATES.items()])
+    return wrapped(f"{code(STATES)}.")
 
 
 def report_links(finding: ShippedFinding) -> str:
@@ -230,16 +247,18 @@ FORMER_ANCHORS = {
 }
 
 
+def finding_row(finding: ShippedFinding) -> tuple[str, ...]:
+    anchors = "".join(f'<a id="{name}"></a>' for name in (finding.section, FORMER_ANCHORS.get(finding.id)) if name)
+    return f"{anchors}[{finding.title}](findings/{finding.id}.md)", finding.harm, under_only_new(finding)
+
+
 def findings() -> str:
+    """Return a table for each owner, which begins with the gravest harm."""
     seen = [each for each in shipped_findings().values() if each.seen]
-    seen.sort(key=lambda each: (get_args(Component).index(each.component), get_args(Harm).index(each.harm)))
-    rows = []
-    for each in seen:
-        anchors = "".join(f'<a id="{name}"></a>' for name in (each.section, FORMER_ANCHORS.get(each.id)) if name)
-        title = f"{anchors}[{each.title}](findings/{each.id}.md)"
-        versions = each.versions + (f"; fixed in {', '.join(each.fixed_in)}" if each.fixed_in else "")
-        rows.append((each.component, title, each.harm, versions, report_links(each), under_only_new(each)))
-    return table(("owner", "finding", "harm", "seen on", "upstream report", "`--only-new`"), rows)
+    seen.sort(key=lambda each: get_args(Harm).index(each.harm))
+    rows = {owner: [finding_row(each) for each in seen if each.component == owner] for owner in get_args(Component)}
+    head = ("finding", "harm", "`--only-new`")
+    return "\n".join(f"## In {owner}\n\n{table(head, own)}" for owner, own in rows.items() if own)
 
 
 def unseen_findings() -> str:
@@ -252,11 +271,10 @@ def unseen_findings() -> str:
 
 
 def job_plans() -> str:
-    """Return what ``explore --dry-run`` prints on two machines with enough memory."""
+    """Return what ``explore --dry-run`` prints on a machine with eight cores."""
     sample = RoundOrder(0, draw_sample(RoundsTally(1, None, {})), 90, {})
-    machines = (Capacity(tuple(range(cores)), free * GB) for cores, free in ((8, 30), (64, 250)))
-    plans = (plan_jobs(each, Demand.of_round(round_spec(sample))) for each in machines)
-    return "\n".join("```text\n" + "\n".join(plan.lines()) + "\n```\n" for plan in plans)
+    plan = plan_jobs(Capacity(tuple(range(8)), 30 * GB), Demand.of_round(round_spec(sample)))
+    return "```text\n" + "\n".join(plan.lines()) + "\n```\n"
 
 
 def timed_anomalies() -> str:

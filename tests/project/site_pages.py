@@ -1,6 +1,6 @@
 """Hooks of MkDocs that add two kinds of pages to the site. ``make site`` runs them, without quorumquake installed.
 
-- The Python reference has a page for each row of the table "All names" in ``reference/python.md``. mkdocstrings fills
+- The Python reference has a page for each row of the table "All names" in ``python.md``. mkdocstrings fills
   in the signatures and docstrings.
 - Each file outside ``docs/`` to which a page links gets a page below ``repository/``. So the same relative link works
   in the repository and on the site, and MkDocs checks it.
@@ -17,7 +17,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PYTHON_PAGE = "reference/python.md"
+PYTHON_PAGE = "python.md"
 NAMES_HEADING = "## All names"
 NAME = re.compile(r"`(\w+)`")
 CODE_OR_LINK = re.compile(r"```.*?```|`[^`]*`|\]\((?P<path>[^)#:\s]+)(?P<anchor>#[^)]*)?\)", re.DOTALL)
@@ -36,7 +36,7 @@ def names_by_subject() -> dict[str, list[str]]:
 
 def subject_page(subject: str) -> str:
     """Return the path on the site of the Python reference for one subject."""
-    return f"reference/python/{'-'.join(re.findall('[a-z]+', subject.lower()))}.md"
+    return f"python/{'-'.join(re.findall('[a-z]+', subject.lower()))}.md"
 
 
 def reference_entry(name: str) -> str:

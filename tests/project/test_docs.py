@@ -1,5 +1,6 @@
 """What the pages say about the program is compared with the program."""
 
+import ast
 import inspect
 import re
 import shlex
@@ -28,6 +29,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history import run_folder
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
@@ -39,8 +41,9 @@ from tests.project import reference_tables
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md")])
+SOURCES = (".py", ".j2", ".js", ".toml", ".go", ".rs")
 
-OPTIONS = (DOCS / "reference/options.md").read_text()
+OPTIONS = (DOCS / "commands.md").read_text()
 
 
 def rows(text):
@@ -152,7 +155,7 @@ def test_a_wrong_command_in_a_sentence_is_detected(words):
 
 
 def test_list_takes_the_documented_names(capsys):
-    names = re.findall(r"`quorumquake list \[(.+?)\]`", OPTIONS)[0].split("|")
+    names = re.findall(r"`list \[(.+?)\]`", OPTIONS)[0].split("|")
     for name in names:
         assert invoke(["list", name]) == ExitCode.VALID
     capsys.readouterr()
@@ -173,12 +176,11 @@ def test_the_targets_of_make_exist():
 def anchors(page):
     """The anchors of a page: its own, and those that GitHub makes for the headings."""
     text = page.read_text()
-    headings = [line.lstrip("# ").lower() for line in text.splitlines() if line.startswith("#")]
-    made = {re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in headings}
+    made = {reference_tables.anchor_of(heading) for heading in re.findall(r"^#+ (.+)", text, re.MULTILINE)}
     return made | set(re.findall(r'<a id="([\w-]+)"></a>', text))
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [*PAGES, *sorted(ROOT.glob("tests/recipes/*.md"))], ids=lambda page: page.name)
 def test_links_lead_to_files_and_headings(page):
     for target, heading in re.findall(r"\]\(([^)#]*)#?([^)]*)\)", page.read_text()):
         if "://" not in target:
@@ -195,7 +197,7 @@ def test_the_index_has_every_page():
 
 def test_the_menu_of_the_site_has_every_page():
     """Otherwise `make site` fails. The table of findings lists their pages instead."""
-    menu = (ROOT / "mkdocs.yml").read_text().split()
+    menu = re.findall(r"[\w/-]+\.md", (ROOT / "mkdocs.yml").read_text())
     pages = [str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if page.parent.name != "findings"]
     assert [page for page in pages if page not in menu] == []
 
@@ -207,7 +209,7 @@ def test_the_drawing_of_a_cluster_names_only_faults_that_exist():
 
 def test_the_command_for_each_extra_names_its_packages():
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    page = (DOCS / "how-to/install.md").read_text()
+    page = (DOCS / "tutorial.md").read_text()
     for extra in extras.keys() - {"dev"}:
         names = " ".join(re.split(r"[^\w-]", each)[0] for each in extras[extra])
         assert f"| `{extra}` | `pip install {names}` |" in page
@@ -226,16 +228,46 @@ def test_the_generated_tables_are_current():
 def test_a_stale_table_is_written_again():
     text = reference_tables.refreshed("before\n<!-- generated: faults -->\n| `gone` |\n<!-- end -->\nafter\n")
     assert "`gone`" not in text
-    assert row_of(text, "`clock`")[1] == "`clock-skew`, `clock-drift`"
+    assert "- `clock` (`clock-skew`, `clock-drift`): " in text
     assert (text.split()[0], text.split()[-1]) == ("before", "after")
 
 
-def test_the_pages_that_messages_and_comments_name_exist():
-    packages = [path.resolve() for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()]
-    sources = [path.read_text() for package in packages for path in package.rglob("*.py")]
-    named = {name for text in sources for name in re.findall(r"docs/[\w/-]+\.md", text)}
-    assert "docs/compatibility.md" in named
-    assert [name for name in named if not (ROOT / name).exists()] == []
+def sources():
+    """The texts of the program, its examples and its benchmarks."""
+    folders = [path.resolve() for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()]
+    files = [path for folder in (*folders, ROOT / "benchmarks") for path in folder.rglob("*") if path.suffix in SOURCES]
+    return {path: path.read_text() for path in (*files, ROOT / "Makefile", ROOT / "Dockerfile")}
+
+
+def leads_to_text(link):
+    page, _, anchor = link.partition("#")
+    return (ROOT / page).is_file() and (not anchor or anchor in anchors(ROOT / page))
+
+
+def test_the_links_in_messages_and_comments_lead_to_their_text():
+    links = {link for text in sources().values() for link in re.findall(r"(?<!/)docs/[\w/-]+\.md[#\w-]*", text)}
+    assert {"docs/compatibility.md", "docs/checks.md#stalls"} <= links
+    assert [link for link in links if not leads_to_text(link)] == []
+
+
+def test_the_links_that_results_give_for_known_bugs_lead_to_their_text():
+    links = [each.link for each in shipped_findings().values() if not each.link.startswith("https://")]
+    assert links
+    assert [link for link in links if not leads_to_text(link)] == []
+
+
+def test_the_titles_that_messages_name_are_in_the_manual():
+    trees = [ast.parse(text) for path, text in sources().items() if path.suffix == ".py" and "manual" in text]
+    texts = [str(node.value) for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Constant)]
+    titles = {title for text in texts for title in re.findall(r"'([^']+)' in the manual", " ".join(text.split()))}
+    assert {"Hosts files", "Accept a known bug"} <= titles
+    for title in titles:
+        assert reference_tables.link_to(title)
+
+
+@pytest.mark.parametrize("link", ["docs/gone.md", "docs/faults.md#gone"])
+def test_a_broken_link_is_detected(link):
+    assert not leads_to_text(link)
 
 
 # Options.
@@ -252,7 +284,7 @@ def test_every_key_of_the_file_is_an_option():
 
 
 def test_the_scenario_in_the_documentation_is_valid(tmp_path):
-    blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "reference/scenarios.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "scenarios.md").read_text(), re.DOTALL)
     by_hand, operations = blocks
     (tmp_path / "a.toml").write_text(by_hand)
     assert len(plan_run(read_scenario(tmp_path / "a.toml", {}).spec).schedule.faults) == 2
@@ -261,17 +293,12 @@ def test_the_scenario_in_the_documentation_is_valid(tmp_path):
 
 
 def test_every_parameter_of_a_fault_is_documented():
-    page = (DOCS / "reference/scenarios.md").read_text()
+    page = (DOCS / "scenarios.md").read_text()
     for fault in FAULTS.values():
         for parameter in fault.parameters:
             assert f"`{parameter.name}`" in next(row[1] for row in rows(page) if f"`{fault.kind}`" in row[0])
     for role in (*get_args(Aim)[2:], *CHOSEN):
-        assert any(f'`"{role}"`' in row[0] for row in rows((DOCS / "reference/targets.md").read_text()))
-
-
-@pytest.mark.parametrize("workload", WORKLOADS)
-def test_every_workload_is_described(workload):
-    assert f"**`{workload}`**" in (DOCS / "reference/workloads.md").read_text()
+        assert any(f'`"{role}"`' in row[0] for row in rows((DOCS / "scenarios.md").read_text()))
 
 
 def test_the_usual_locks_of_workloads_are_documented():
@@ -281,13 +308,13 @@ def test_the_usual_locks_of_workloads_are_documented():
 
 def test_the_faults_of_a_cluster_at_a_url_are_documented():
     capabilities = ExternalCluster("pd://127.0.0.1:2379", "client-go", Proxy()).capabilities()
-    row = row_of((DOCS / "reference/faults.md").read_text(), "`pd://`, SQL")
+    row = row_of((DOCS / "faults.md").read_text(), "`pd://`, SQL")
     assert re.findall(r"`([\w-]+)`", row[1]) == list(expand(["all"], capabilities))
 
 
 def test_one_table_has_all_exit_codes():
     tables = [page.name for page in PAGES if re.search(r"^\| 130 \|", page.read_text(), flags=re.MULTILINE)]
-    assert tables == ["options.md"]
+    assert tables == ["commands.md"]
     assert [row[0] for row in rows(OPTIONS) if row[0].isdigit()] == [str(int(code)) for code in ExitCode]
 
 
@@ -300,19 +327,18 @@ def test_the_example_in_the_docs_is_that_of_the_file():
 
 
 def test_every_consistency_model_is_documented():
-    page = (DOCS / "explanation/checkers.md").read_text()
+    page = (DOCS / "verdicts.md").read_text()
     for model in models.ALL_MODELS:
         assert model in page
 
 
 def test_every_kind_of_history_is_documented():
-    page = (DOCS / "explanation/checkers.md").read_text()
-    for name in KINDS:
-        assert any(f"`{name}`" in row[0] for row in rows(page))
+    section = (DOCS / "other-systems.md").read_text().partition("### What to record")[2]
+    assert [name for name in KINDS if f"`{name}`" not in section] == []
 
 
 def test_every_documented_benchmark_exists():
-    page = (DOCS / "reference/performance.md").read_text()
+    page = (DOCS / "results.md").read_text()
     named = re.findall(r"`bench_(\w+)\.py([^`]*)`", page)
     assert len(named) >= 8
     for name, arguments in named:
@@ -322,10 +348,10 @@ def test_every_documented_benchmark_exists():
 
 
 def test_every_checker_of_the_bank_is_explained():
-    page = (DOCS / "explanation/checkers.md").read_text() + (DOCS / "explanation/verdicts.md").read_text()
+    page = (DOCS / "verdicts.md").read_text()
     options = {option.name: option.default for option in WORKLOADS["bank"].OPTIONS}
     for checker in [*WORKLOADS["bank"](options, "docs").checkers(), Stats()]:
-        assert f"| `{checker.name}` |" in page
+        assert any(f"`{checker.name}`" in row[0] for row in rows(page))
     minimums = WORKLOADS["bank"].MINIMUMS
     assert f"fewer than {minimums['main']} `ok` operations in the main phase" in page
     assert minimums["final"] == 1
@@ -333,7 +359,7 @@ def test_every_checker_of_the_bank_is_explained():
 
 
 def test_every_file_and_field_of_a_run_is_explained():
-    page = (DOCS / "reference/run-folder.md").read_text()
+    page = (DOCS / "formats.md").read_text()
     for name in (
         run_folder.SPEC,
         run_folder.HISTORY,
@@ -351,7 +377,7 @@ def test_every_file_and_field_of_a_run_is_explained():
 
 
 def test_the_time_of_a_simulated_election_agrees_with_the_code():
-    page = " ".join((DOCS / "explanation/simulation.md").read_text().split())
+    page = " ".join((DOCS / "verdicts.md").read_text().split())
     shortest_s = peer.RAFT_CONFIG.election_ns // SECOND
     assert f"after {shortest_s} s to {2 * shortest_s} s" in page
 

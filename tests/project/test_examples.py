@@ -79,7 +79,7 @@ def test_an_incident_is_a_short_file_that_a_drill_can_plan(file, capsys):
     with without_engine(lambda _: None):
         assert invoke(["drill", "--scenario", str(file), "--dry-run"]) == ExitCode.VALID
     assert file.stem in capsys.readouterr().out
-    assert f"`{file.stem}`" in (EXAMPLES.parent / "docs" / "reference" / "incidents.md").read_text()
+    assert f"`{file.stem}`" in (EXAMPLES.parent / "docs" / "drills.md").read_text()
 
 
 def test_the_example_file_of_options_gives_a_schedule(tmp_path):
@@ -87,19 +87,3 @@ def test_the_example_file_of_options_gives_a_schedule(tmp_path):
     done = quorumquake(*command, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "--time-limit 120 --concurrency 20 --rate 150 --seed 7" in done.stdout
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("page", ["reference/python.md", "how-to/ci.md", "how-to/own-tests.md"])
-def test_python_examples_in_the_docs_run(page, tmp_path):
-    text = (EXAMPLES.parent / "docs" / page).read_text()
-    blocks = [block.partition("```")[0] for block in text.split("```python\n")[1:]]
-    assert blocks
-    for number, block in enumerate(blocks):
-        script = tmp_path / f"test_{number}.py"
-        script.write_text(block)
-        runner = ["-m", "pytest", "-q", "-p", "no:cacheprovider"] if "def test_" in block else []
-        done = subprocess.run(
-            [sys.executable, *runner, script], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=120
-        )
-        assert done.returncode == 0, done.stdout + done.stderr

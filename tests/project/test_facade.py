@@ -34,7 +34,7 @@ def test_a_program_can_read_the_signature_of_each_function(name):
 
 
 def test_the_table_from_which_the_reference_is_built_has_each_name_once():
-    section = (ROOT / "docs/reference/python.md").read_text().partition("## All names")[2]
+    section = (ROOT / "docs/python.md").read_text().partition("## All names")[2]
     rows = [line for line in section.splitlines() if line.startswith("|")]
     assert sorted(re.findall(r"`(\w+)`", "".join(rows))) == quorumquake.__all__
 

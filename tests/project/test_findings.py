@@ -81,13 +81,17 @@ def test_the_released_headings_without_a_row_remain():
     assert {"# Findings in real systems", "## Fixed bugs that older releases have"} <= set(INDEX.splitlines())
 
 
-def test_the_table_groups_by_owner_and_begins_with_the_gravest_harm():
-    rows = re.findall(r"^\| (\S+) \| <a id.+? \| (.+?) \|", INDEX, re.MULTILINE)
-    owners = list(dict.fromkeys(owner for owner, _ in rows))
-    explained = re.findall(r"^\| ([a-z ]+) \| [A-Z]", INDEX, re.MULTILINE)
-    assert explained == list(get_args(Harm))
-    assert len(rows) == len(SEEN)
-    assert rows == sorted(rows, key=lambda row: (owners.index(row[0]), explained.index(row[1])))
+def test_each_owner_has_a_table_that_begins_with_the_gravest_harm():
+    tables = dict(re.findall(r"^## In (\S+)\n\n((?:\|.+\n)+)", INDEX, re.MULTILINE))
+    assert [each.id for each in SEEN.values() if f"](findings/{each.id}.md)" not in tables[each.component]] == []
+    for table in tables.values():
+        harms = re.findall(r"^\| <a id.+? \| (.+?) \|", table, re.MULTILINE)
+        assert harms
+        assert harms == sorted(harms, key=get_args(Harm).index)
+
+
+def test_the_readme_counts_the_findings():
+    assert f"[{len(SEEN)} bugs](docs/findings.md)" in (ROOT / "README.md").read_text()
 
 
 @each_finding

@@ -133,7 +133,7 @@ def test_a_project_may_have_folders_of_the_same_names(installed, tmp_path):
     for folder in ("reports", "cluster", "harness"):
         (project / folder).mkdir(parents=True)
         (project / folder / "__init__.py").write_text("OWN = True\n")
-    example = (ROOT / "docs/how-to/ci.md").read_text().split("## From pytest", 1)[1]
+    example = (ROOT / "docs/gate.md").read_text().split("## From pytest", 1)[1]
     example = example.split("```python\n", 1)[1].split("```", 1)[0]
     own = "def test_own_folders():\n    import cluster, harness, reports\n    assert cluster.OWN and harness.OWN\n"
     (project / "test_bank.py").write_text(f"{example}\n\n{own}")
@@ -153,14 +153,14 @@ def test_doctor_finds_nothing_wrong_in_an_installed_package(installed, tmp_path)
 
 def documented_steps(system):
     """The shell commands of the job for a CI system."""
-    page = (ROOT / "docs/how-to/ci.md").read_text()
+    page = (ROOT / "docs/gate.md").read_text()
     job = page.partition(f"\n## {system}\n")[2].partition("```yaml\n")[2].partition("```")[0]
     return re.findall(r"^ +- (?:run: )?((?:pip|quorumquake) .+)$", job, flags=re.MULTILINE)
 
 
 def simulated_gate():
     """The gate file of these jobs, for short runs on the simulated cluster instead of TiKV in Docker."""
-    gate = (ROOT / "docs/how-to/ci.md").read_text().partition("```toml\n")[2].partition("```")[0]
+    gate = (ROOT / "docs/gate.md").read_text().partition("```toml\n")[2].partition("```")[0]
     gate = gate.replace('cluster = "docker"', 'cluster = "sim"')
     return re.sub(r"^(versions|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"3m"', '"10s"')
 

@@ -34,7 +34,7 @@ def test_the_recipe_for_a_workload_works(tree):
     assert "duplicated" in {anomaly["name"] for anomaly in results(broken)["anomalies"]}
     assert (tree / "runs" / "queue" / "latest" / "report.html").is_file()
     lint(tree, "workloads/queue.py")
-    copy(tree, "tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "docs/reference/workloads.md")
+    copy(tree, "tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "tests/workloads/saboteurs.md")
     [command] = pytest_commands(section)
     test = python(tree, "-m", "pytest", "-p", "no:cacheprovider", *command)
     assert "1 passed" in test.stdout, test.stdout + test.stderr
@@ -53,9 +53,9 @@ def test_the_recipe_for_a_fault_works(tree):
 
     assert "\n    make docs\n" in section
     [command] = pytest_commands(section)
-    copy(tree, *command, "tests/project/reference_tables.py", "docs/reference/faults.md")
+    copy(tree, *command, "tests/project/reference_tables.py", "docs/faults.md")
     assert python(tree, "-m", "tests.project.reference_tables").returncode == 0
-    assert "| `bounce` |" in (tree / "docs/reference/faults.md").read_text()
+    assert "\n- `bounce`" in (tree / "docs/faults.md").read_text()
     test = python(tree, "-m", "pytest", "-v", "-p", "no:cacheprovider", *command)
     assert test.returncode == 0, test.stdout + test.stderr
     assert "sentence_of_its_own[bounce] PASSED" in test.stdout

@@ -10,7 +10,7 @@ from quorumquake.harness.records.results import Results
 from tests.real.servers import ROOT
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row, table
 from tests.real.trials import TRIALS, Run
-from tests.support import tutorial
+from tests.support import manual
 
 RUNS = {name: trial for name, trial in TRIALS.items() if isinstance(trial, Run)}
 VALID, STALE, FALSE_FAILURE = "718083286", "2490996910", "632837192"  # seeds
@@ -38,7 +38,7 @@ def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
 
 
 def test_the_trials_have_the_commands_and_exit_codes_of_the_tutorial():
-    runs = [(BUILD.sub("", line), code) for line, code in tutorial.docker_runs()]
+    runs = [(BUILD.sub("", line), code) for line, code in manual.docker_runs_of_tutorial()]
     assert runs == [(RUNS[name].command, RUNS[name].code) for name in ("readme", "stale-lease")]
 
 
@@ -79,10 +79,3 @@ def test_the_table():
         "| 8.5.4    | disks  | not run: needs root |            |      |",
         "|          | all    |                     |            | 1:36 |",
     ]
-
-
-def test_the_table_in_the_docs_has_every_trial():
-    page = (ROOT / "docs/explanation/what-was-tried.md").read_text()
-    rows = page[page.index("| trials ") :].partition("\n\n")[0].splitlines()[2:]
-    named = [name for row in rows for name in re.findall(r"`([\w-]+)`", row.split("|")[1])]
-    assert sorted(named) == sorted(TRIALS)

@@ -1,4 +1,4 @@
-"""Every workload against every saboteur. The table in docs/reference/workloads.md has the verdict of each cell.
+"""Every workload against every saboteur. The table in saboteurs.md has the verdict of each cell.
 
 A new workload is tested before it has a row there: it must notice every saboteur that finds something to strike.
 """
@@ -51,7 +51,7 @@ OPTIONS = {
 
 def documented():
     """Return the cells of the table, by workload and saboteur."""
-    page = (Path(__file__).parents[2] / "docs/reference/workloads.md").read_text()
+    page = Path(__file__).with_name("saboteurs.md").read_text(encoding="utf-8")
     table = page[page.index("| workload | drops |") :].partition("\n\n")[0]
     (_, *columns), _, *rows = ([cell.strip(" `") for cell in line.split("|")[1:-1]] for line in table.splitlines())
     return {workload: dict(zip(columns, cells, strict=True)) for workload, *cells in rows}

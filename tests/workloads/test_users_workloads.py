@@ -247,7 +247,7 @@ def test_a_file_may_have_options_of_other_workloads():
         spec_of("set", {"workload-opt": {"accounts": 12}}, {})
 
 
-PAGE = (Path(__file__).parents[2] / "docs/how-to/write-a-workload.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/write-a-workload.md").read_text()
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Draws the queries of the workload ``table``. Each has only what TiDB combines; see docs/reference/table.md."""
+"""Draws the queries of the workload ``table``. Each has only what TiDB combines; see docs/checks.md#the-coprocessor."""
 
 from typing import Final
 

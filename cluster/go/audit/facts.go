@@ -17,7 +17,7 @@ const (
 	shownBytes = 60 // of a value in the facts
 )
 
-// A breach is a request or a claim of the library that breaks a rule of Percolator. docs/reference/requests.md lists
+// A breach is a request or a claim of the library that breaks a rule of Percolator. docs/faults.md lists
 // the kinds.
 type breach struct {
 	kind, text string

@@ -1,4 +1,4 @@
-// Package faults delays, drops and holds single requests to the stores (docs/reference/requests.md).
+// Package faults delays, drops and holds single requests to the stores (docs/faults.md#clients-and-single-requests).
 package faults
 
 import (

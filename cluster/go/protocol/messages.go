@@ -1,4 +1,4 @@
-// Package protocol reads and writes the messages of docs/reference/driver-protocol.md, and our additions to them
+// Package protocol reads and writes the messages of docs/clients.md#the-driver-protocol, and our additions to them
 // (cluster/tikv/clients/client_go/protocol.py).
 package protocol
 

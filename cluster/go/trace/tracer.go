@@ -1,4 +1,4 @@
-// Package trace records each request to a store with its sender and its answer (docs/reference/request-trace.md).
+// Package trace records each request to a store with its sender and its answer (docs/formats.md#requests-and-messages).
 package trace
 
 import (

@@ -1,4 +1,4 @@
-// Package transcript records the messages between stores (docs/reference/message-record.md).
+// Package transcript records the messages between stores (docs/formats.md#requests-and-messages).
 //
 // The relay only queues the bytes of each message, with a number and the time. One goroutine decodes and writes them.
 // A message that is dropped from the queue leaves a gap in the numbers, which the reader detects.

@@ -1,6 +1,6 @@
 """The hosts file: the nodes that faults may touch, how to reach them, and the user's own faults.
 
-docs/reference/hosts-file.md describes it.
+docs/own-cluster.md#hosts-files describes it.
 """
 
 import ipaddress
@@ -105,7 +105,7 @@ def _read_as_toml(path: Path) -> dict[str, Any]:
             raise
     raise UsageError(
         f"{path} looks like YAML, but a hosts file is TOML: `quorumquake hosts pd://HOST:PORT` drafts one from the "
-        "running cluster; see 'Break your own cluster' in the manual"
+        "running cluster; see 'Hosts files' in the manual"
     )
 
 

@@ -22,7 +22,7 @@ class LeakTimers(NamedTuple):
 
 
 def leak_timers_of(tikv: Table) -> LeakTimers:
-    """Return the timers of a store with these settings. docs/reference/leaks.md explains them."""
+    """Return the timers of a store with these settings. docs/checks.md#leaks names them."""
 
     def of_raftstore(name: str, default: str) -> int:
         return duration_ms(tikv, f"raftstore.{name}", default)

@@ -8,8 +8,7 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.explore.rounds.sort import Sort
 from quorumquake.harness.explore.rounds.tally import Recipe
 
-# A search first tries each sort once, in this order. After the bank, the order follows the findings per minute
-# (docs/explanation/scores.md).
+# A search first tries each sort once, in this order. After the bank, the order follows the findings per minute.
 _NAMES: Final = (
     "explore.rounds.sorts.added_bank:AddedBank",
     "explore.rounds.sorts.follow_up:FollowUp",

@@ -1,4 +1,4 @@
-"""The programs of a storm as text, such as ``split b; lose a to 2 append; merge a b``; see docs/reference/storms.md."""
+"""The programs of a storm as text, such as ``split b; lose a to 2 append; merge a b``; see docs/checks.md#storms."""
 
 import re
 from collections.abc import Iterable

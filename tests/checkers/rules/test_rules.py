@@ -51,7 +51,7 @@ def with_gaps(batches, seed):
 
 
 def test_the_manual_has_the_sentence_of_every_rule():
-    manual = (Path(__file__).parents[3] / "docs/reference/rules.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/checks.md").read_text()
     assert [name for name, sentence in RULES.items() if f"| `{name}` | {sentence} |" not in manual] == []
 
 

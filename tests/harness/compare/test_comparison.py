@@ -66,7 +66,7 @@ def test_the_comparison_and_its_guide_name_the_same_number_of_seeds():
     few = compare_sides(side(random, 3), side(random, 3))
     assert few.code == ExitCode.UNKNOWN
     assert f"use at least {SEEDS} for each release" in " ".join(comparison_text(few).split())
-    guide = Path(__file__).parents[3] / "docs/how-to/releases.md"
+    guide = Path(__file__).parents[3] / "docs/compare.md"
     assert f"Use at least {SEEDS} seeds for each release" in " ".join(guide.read_text().split())
     assert seeds_needed(ERROR / 64) == SEEDS
 

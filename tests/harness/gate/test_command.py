@@ -107,7 +107,7 @@ def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
 
 @pytest.mark.usefixtures("assumed_engine")
 def test_the_first_gate_in_ci_tests_a_release_in_docker(tmp_path):
-    page = Path(__file__).parents[3] / "docs/how-to/ci.md"
+    page = Path(__file__).parents[3] / "docs/gate.md"
     (tmp_path / "gate.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
     specs = [spec for _, spec in _runs(read_gate(tmp_path / "gate.toml"), 1, {})]
     assert [(spec.workload, spec.cluster, spec.deep) for spec in specs] == [
@@ -118,7 +118,7 @@ def test_the_first_gate_in_ci_tests_a_release_in_docker(tmp_path):
 
 @pytest.mark.usefixtures("assumed_engine")
 def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
-    page = Path(__file__).parents[3] / "docs/how-to/releases.md"
+    page = Path(__file__).parents[3] / "docs/compare.md"
     (tmp_path / "release.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
     specs = [spec for _, spec in _runs(read_gate(tmp_path / "release.toml"), 1, {"out": "results"})]
     releases = {}

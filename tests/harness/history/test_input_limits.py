@@ -1,4 +1,4 @@
-"""Input at a limit of docs/reference/limits.md opens, and input beyond it is refused with the cause."""
+"""Input at a limit of docs/verdicts.md#limits-on-input opens, and input beyond it is refused with the cause."""
 
 import json
 import re
@@ -31,7 +31,7 @@ from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.workloads.parts.http_mapping import read_mapping
 from tests.support.properties import examples
 
-PAGE = Path(__file__).parents[3] / "docs/reference/limits.md"
+PAGE = Path(__file__).parents[3] / "docs/verdicts.md"
 LIMITS = [each for each in vars(limits).values() if isinstance(each, limits.InputLimit)]
 
 

@@ -288,7 +288,7 @@ def test_recording_loads_no_heavy_library():
 
 def documented_operations():
     """The table of operations in the documentation, by kind."""
-    page = (ROOT / "docs/how-to/own-tests.md").read_text()
+    page = (ROOT / "docs/other-systems.md").read_text()
     kinds = defaultdict(list)
     for line in page.splitlines():
         cells = [cell.strip().strip("`") for cell in line.strip("|").split("|")]

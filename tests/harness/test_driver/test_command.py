@@ -26,7 +26,7 @@ from quorumquake.reports.test_driver.views import contract_text
 from tests.support import memory_driver
 
 SOURCE = Path(memory_driver.__file__).read_text()
-PAGE = Path(__file__).parents[3] / "docs/reference/driver-protocol.md"
+PAGE = Path(__file__).parents[3] / "docs/clients.md"
 HELLO = "settings.update(request)"
 ANSWER = "send(request, answer(request))"
 FAILS = (ANSWER, 'send(request, {"error": "unavailable"})')

@@ -8,7 +8,7 @@ import pytest
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.history import History
-from tests.support import tutorial
+from tests.support import manual
 from tests.support.docker.shell import SMALLEST, Shell
 from tests.support.needs import need_root
 
@@ -17,7 +17,8 @@ pytestmark = pytest.mark.long
 
 def test_the_positive_control_gets_a_verdict(shell: Shell) -> None:
     need_root()
-    words = (*tutorial.docker_runs()[1].words, *shell.images, *SMALLEST, "--time-limit", "20")  # the last one counts
+    _, control = manual.docker_runs_of_tutorial()
+    words = (*control.words, *shell.images, *SMALLEST, "--time-limit", "20")  # the last one counts
     done = shell.run(*words, limit_s=600)
     assert done.returncode in (ExitCode.VALID, ExitCode.ANOMALY, ExitCode.UNKNOWN), done.stdout + done.stderr
     assert shell.results()["stage"] == "judged"
@@ -26,5 +27,5 @@ def test_the_positive_control_gets_a_verdict(shell: Shell) -> None:
 
 
 def test_the_run_on_tikv_can_be_planned(shell: Shell) -> None:
-    done = shell.run(*tutorial.docker_runs()[0].words, *shell.images, "--dry-run")
+    done = shell.run(*manual.docker_runs_of_tutorial()[0].words, *shell.images, "--dry-run")
     assert done.returncode == ExitCode.VALID, done.stderr

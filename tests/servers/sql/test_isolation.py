@@ -10,7 +10,7 @@ from quorumquake.cluster.sql import claims
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.isolation import command as isolation
 
-DOCS = Path(__file__).parents[3] / "docs/reference/sql.md"
+DOCS = Path(__file__).parents[3] / "docs/other-systems.md"
 
 
 @pytest.mark.parametrize(

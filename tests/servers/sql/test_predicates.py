@@ -70,7 +70,7 @@ def test_two_connections_of_a_pooler_are_enough(postgresql, monkeypatch):
 
 
 def test_the_table_and_the_rights_of_the_documentation_are_enough(sql_server, monkeypatch):
-    url, page = sql_server.new_database(), (Path(__file__).parents[3] / "docs/reference/sql.md").read_text()
+    url, page = sql_server.new_database(), (Path(__file__).parents[3] / "docs/other-systems.md").read_text()
     sql_server.add_user(url, "guest", "secret", may_create=False)
     query(url, *re.findall(rf"CREATE \w+ {TABLE}[^;]+", page), f"GRANT SELECT, INSERT, UPDATE ON {TABLE} TO guest")
     monkeypatch.setenv({"postgresql": "PGPASSWORD", "mariadb": "MYSQL_PWD"}[sql_server.kind], "secret")

@@ -1,1 +1,1 @@
-"""Compares what a driver says with what its library has sent and received; see docs/explanation/clients.md."""
+"""Compares what a driver says with what its library has sent and received; see docs/clients.md#who-is-to-blame."""

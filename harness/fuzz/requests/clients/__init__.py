@@ -2,5 +2,5 @@
 
 Each function carries out one kind of step. It yields requests, gets their answers, and raises ``Skip`` if the step is
 not lawful now. File names in the docstrings are those of client-go's ``txnkv``, unless they say otherwise.
-docs/reference/request-programs.md lists the sequences that no client sends although client-go could.
+docs/findings.md marks the known bugs whose sequences no client sends although client-go could.
 """

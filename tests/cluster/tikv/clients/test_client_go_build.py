@@ -174,7 +174,7 @@ def test_doctor_misses_the_modules_without_asking_the_proxy(asked_modules):
     assert "modules" in found.text
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/how-to/install.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/tutorial.md"])
 def test_the_pages_name_the_go_that_the_driver_needs(page):
     text = " ".join((Path(__file__).parents[4] / page).read_text().split())
     named = re.findall(r"Go (\d[\d.]*) or newer", text)

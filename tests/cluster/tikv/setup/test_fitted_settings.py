@@ -13,7 +13,7 @@ from quorumquake.harness.config.given_options import docker_options
 from tests.support.forked import quorumquake
 
 CASES = Path(__file__).parent / "users_settings"
-MANUAL = Path(__file__).parents[4] / "docs" / "reference" / "server-settings.md"
+MANUAL = Path(__file__).parents[4] / "docs" / "topology.md"
 OPTION = {"tikv": "kv-config", "pd": "pd-config"}
 FIELD = {"tikv": "overridden_settings", "pd": "overridden_pd_settings"}
 ALL_PATHS = {"tikv": CASES / "all-paths-kv.toml", "pd": CASES / "all-paths-pd.toml"}

@@ -1,4 +1,4 @@
-//! The driver of client-rust; see docs/reference/driver-protocol.md.
+//! The driver of client-rust; see docs/clients.md#the-driver-protocol.
 //!
 //! It uses the library as an application would, with its default timeouts and retries, and corrects no result.
 

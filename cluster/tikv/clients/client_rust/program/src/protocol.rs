@@ -1,4 +1,4 @@
-//! The frames and messages of docs/reference/driver-protocol.md.
+//! The frames and messages of docs/clients.md#the-driver-protocol.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write as _};

@@ -1,0 +1,98 @@
+"""Each page of the manual, followed to the letter in an empty folder, as far as it needs no real server.
+
+tests/support/manual.py says how a page is read. tests/servers/docker/test_tutorial.py has a step in Docker.
+"""
+
+import contextlib
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support import manual
+from tests.support.forked import quorumquake
+from tests.support.labs import serving
+from tests.support.manual import Block, Command
+
+LIMIT_S = 600
+
+
+def is_program(block: Block) -> bool:
+    """Return whether a block is a whole Python program, and not an excerpt."""
+    return block.language == "python" and block.text.startswith(("import ", "from "))
+
+
+def can_run(step: Command | Block) -> bool:
+    return step.can_run_alone if isinstance(step, Command) else is_program(step)
+
+
+PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
+
+
+def apply(diff: str, path: Path) -> None:
+    old, new = ("".join(line[1:] for line in diff.splitlines(keepends=True) if line[0] == sign) for sign in "-+")
+    text = path.read_text()
+    assert text.count(old) == 1, f"{path.name} must have this once: {old}"
+    path.write_text(text.replace(old, new))
+
+
+def run_program(source: str, folder: Path) -> None:
+    (folder / "test_example.py").write_text(source)
+    runner = ["-m", "pytest", "-q", "-p", "no:cacheprovider"] if "def test_" in source else []
+    command = [sys.executable, "-B", *runner, "test_example.py"]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=LIMIT_S)
+    assert done.returncode == 0, f"{source}\n{done.stdout}{done.stderr}"
+
+
+@contextlib.contextmanager
+def lab_of(command: Command) -> Iterator[None]:
+    """Run a lab as in a second terminal. A later command of the page must end it."""
+    with serving(*command.words, "--seed", "1") as (lab, _):
+        yield
+        out, err = lab.communicate(timeout=LIMIT_S)
+        assert lab.returncode == command.code, out + err
+
+
+def starts_lab(command: Command) -> bool:
+    return command.words[0] == "lab" and all(word.startswith("-") for word in command.words[1:2])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("page", PAGES)
+def test_a_page_works_as_written(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (runtime := tmp_path / "runtime").mkdir(0o700)
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(runtime))  # other tests must not find this lab
+    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
+    monkeypatch.chdir(tmp_path)
+    output = ""
+    with contextlib.ExitStack() as labs:
+        for step in manual.steps(page):
+            if isinstance(step, Command):
+                if step.can_run_alone and starts_lab(step):
+                    labs.enter_context(lab_of(step))
+                elif step.can_run_alone:
+                    done = quorumquake(*step.words, cwd=tmp_path, timeout=LIMIT_S)
+                    assert done.returncode == step.code, f"{step.line}\n{done.stdout}{done.stderr}"
+                    output = " ".join(done.stdout.split())
+            elif step.language == "text" and step.after and step.after.can_run_alone:
+                assert " ".join(step.text.split()) in output
+            elif step.language == "diff":
+                apply(step.text, tmp_path / step.file)
+            elif step.file:
+                (tmp_path / step.file).write_text(step.text)
+            elif is_program(step):
+                run_program(step.text, tmp_path)
+
+
+def test_the_pages_of_the_first_jobs_are_followed() -> None:
+    jobs = {"tutorial.md", "gate.md", "drills.md", "lab.md", "write-a-workload.md", "invalid-run.md", "python.md"}
+    assert jobs <= set(PAGES)
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_a_simulated_command_has_a_seed_so_that_each_reader_gets_its_result(page: str) -> None:
+    commands = [each for each in manual.commands(page) if each.can_run_alone]
+    drawing = [each for each in commands if each.words[0] in ("run", "drill", "explore")]
+    assert [each.line for each in drawing if not {"--seed", "--scenario", "--resume"} & set(each.words)] == []
