@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 
-_FILE = r"`(?P<file>\w+\.(?:py|toml))`"
+_FILE = r"`(?P<file>[\w-]+\.(?:py|toml))`"
 _STEP = re.compile(
     rf"^    (?P<command>quorumquake [^\n]+)$|^```(?P<language>\w+)\n(?P<block>.*?)^```$|{_FILE}|^## ",
     re.MULTILINE | re.DOTALL,
