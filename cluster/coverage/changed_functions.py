@@ -1,4 +1,8 @@
-"""Chooses the executable lines of a diff, and the functions to which they belong."""
+"""Chooses the executable lines of a diff, and the functions to which they belong.
+
+A deletion, or a line without a counter, counts its executable neighbours. Closures and generic instances belong to
+their function.
+"""
 
 import re
 from collections import defaultdict

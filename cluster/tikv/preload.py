@@ -1,6 +1,9 @@
 """Fills a new cluster with regions and data that get no requests, from ``PRELOAD_START`` to the last key.
 
 The Go program makes up the data and lists these regions; see ``cluster/go/backups/preload.go``.
+
+The data consists of random rows of 1 KB, which the stores ingest as files. PD does not merge these regions. The run
+waits for their replicas and leaders, and up to five minutes for the slow scores to fall.
 """
 
 import asyncio

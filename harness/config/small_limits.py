@@ -1,4 +1,8 @@
-"""The values of ``--small-limits``. Their settings are in ``cluster/tikv/config/tikv-small-limits.toml``."""
+"""The values of ``--small-limits``. Their settings are in ``cluster/tikv/config/tikv-small-limits.toml``.
+
+Other limits stay, because a sound cluster could fail with small values. TiKV needs its cache of committed transactions
+to recognise a late prewrite, and limits on snapshots and files could stall a replica.
+"""
 
 from typing import Any, Final
 

@@ -1,6 +1,9 @@
 """``--deep`` and ``--value-size``: long values, and garbage collection during the run.
 
 Start at ``feature.py``. ``safe_point.py`` keeps garbage collection below all operations, ``padding.py`` makes the
-values
-long, and ``cold_keys.py`` and ``lone_key.py`` test old data beside the workload.
+values long, and ``cold_keys.py`` and ``lone_key.py`` test old data beside the workload.
+
+On two cores the CPU limits the load, so a deep run saves it: churn keeps the regions few, moves share their questions
+to PD, stores probe less and log whole lines, and metrics are read rarely. The clients and the Raft proxy each use at
+most half of the cores. Clients do not avoid a stalled region, because a bug shows in the region that a fault disturbs.
 """

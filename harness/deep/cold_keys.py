@@ -3,6 +3,10 @@
 A workload overwrites its keys before a bug in a compaction or in garbage collection can show. The cold keys are written
 first. Filler data (ballast) then pushes them to RocksDB's lowest level, and fills a level above. So each later change
 of a cold key lies above its older version, and passes compactions that see only one of the two.
+
+Every few seconds, a few keys get a delete, an overwrite, a rollback or a commit of only a lock. The replicas take turns
+to answer the reads. After the faults, all stores compact, and the keys are read again. After a write with an error,
+both outcomes are allowed until the next successful write.
 """
 
 import asyncio

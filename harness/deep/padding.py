@@ -3,6 +3,8 @@
 TiKV keeps a value of up to 255 bytes in the record of its version, and a longer one in a column family of its own. A
 padded store adds the padding to each write, and checks and removes it at each read. So workloads and histories never
 see it. A stored value consists of the length of the workload's value in four bytes, that value, and the padding.
+
+TiKV's ``DefaultNotFound`` is a lost value, unless the read may have been below the safe point.
 """
 
 import hashlib

@@ -1,6 +1,8 @@
 """Makes a deployment small enough for one machine, and lets the options of the command line change it.
 
 Each step leaves a deployment that fits as it is. So a stored one gives the same cluster again, and the same notes.
+
+Of too many stores, it keeps those whose labels lie farthest apart.
 """
 
 from collections.abc import Mapping

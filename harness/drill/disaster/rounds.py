@@ -1,4 +1,7 @@
-"""Rounds with a disaster. Each draws the load, and the steps that lead to its moment."""
+"""Rounds with a disaster. Each draws the load, and the steps that lead to its moment.
+
+A round also draws the disaster and the tick, and always has ``--short-timers``.
+"""
 
 import dataclasses
 from collections.abc import Iterator, Sequence

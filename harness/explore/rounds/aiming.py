@@ -1,4 +1,7 @@
-"""Aims three quarters of a search at the components that ``--diff`` changes. It has no part in any verdict."""
+"""Aims three quarters of a search at the components that ``--diff`` changes. It has no part in any verdict.
+
+The components share that time equally. The first deep run shows whether the build has failpoints.
+"""
 
 import dataclasses
 from collections.abc import Mapping, Sequence

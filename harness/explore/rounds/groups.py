@@ -1,4 +1,9 @@
-"""Groups rounds by their findings, and decides how much evidence a search keeps of each group."""
+"""Groups rounds by their findings, and decides how much evidence a search keeps of each group.
+
+A crash's signature has the start of its message and its source line, and that of a broken rule has the rule and its
+cause. Other findings go by their leading anomaly. An anomaly that matches a known bug never shares a finding with one
+that does not. ``shrink`` repeats only the sort of a finding, which is coarser.
+"""
 
 from collections.abc import Sequence
 from typing import Final

@@ -2,6 +2,8 @@
 
 The states that few rounds have reached estimate how many the next such round will add (Good and Turing; for fuzzing,
 see Böhme, "STADS", TOSEM 2018). A guide only chooses among rounds, and has no part in any verdict.
+
+If too many rounds of a workload serve too few operations for a verdict, the search draws lighter ones.
 """
 
 import bisect

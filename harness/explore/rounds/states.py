@@ -1,6 +1,9 @@
 """The states of a round: what its stores did, as far as a build without coverage reveals it.
 
 A state has no id, address or time, so that two rounds which do the same reach the same states.
+
+A state is a line of TiKV's source that logged, a metric above zero, a kind of answer, an order of two Raft events, or a
+verified fault.
 """
 
 import contextlib

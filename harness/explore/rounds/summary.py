@@ -1,4 +1,8 @@
-"""Adds up the rounds of a search: its exit code, its totals, and what the rounds of each finding have in common."""
+"""Adds up the rounds of a search: its exit code, its totals, and what the rounds of each finding have in common.
+
+For the changed lines, the base of ``--against`` and rounds without a verdict do not count. A function whose counters
+were lost is "not seen" instead of "never ran". If all are lost, the search is unknown.
+"""
 
 import math
 from collections import Counter

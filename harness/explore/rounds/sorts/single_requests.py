@@ -1,4 +1,7 @@
-"""Rounds of ``quorumquake fuzz --requests``, whose programs send single requests with chosen timestamps."""
+"""Rounds of ``quorumquake fuzz --requests``, whose programs send single requests with chosen timestamps.
+
+They need TiKV 7.5, and do not go with ``--small-limits``.
+"""
 
 from collections.abc import Sequence
 from typing import Any, Final
