@@ -130,8 +130,13 @@ def leaves(command: click.Command, words: str) -> Iterator[tuple[str, click.Comm
 
 
 def command_section(words: str, command: click.Command, explained: set[tuple[str, str]]) -> str:
-    """Describe a command, and those of its options that ``explained`` lacks. Adds them to ``explained``."""
-    own = {(each.opts[0], sentence(each)): each for each in options_of(command)}
+    """Describe a command, and those of its options that ``explained`` lacks. Adds them to ``explained``.
+
+    An option that ``run`` lacks is explained again if it has another default.
+    """
+    of_run = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
+    options = [each for each in options_of(command) if (each.opts[0], sentence(each)) not in of_run]
+    own = {(each.opts[0], meaning(each)): each for each in options}
     new = [option for key, option in own.items() if key not in explained]
     explained.update(own)
     context = click.Context(command)
@@ -143,7 +148,7 @@ def command_section(words: str, command: click.Command, explained: set[tuple[str
 
 def other_commands() -> str:
     """Describe all commands but ``run``, in the order of the help. Each option is explained once."""
-    explained = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
+    explained: set[tuple[str, str]] = set()
     names = [name for names in COMMANDS_BY_TASK.values() for name in names if name != "run"]
     return "\n".join(command_section(*leaf, explained) for name in names for leaf in leaves(cli.commands[name], name))
 
