@@ -177,14 +177,14 @@ class DockerCluster(ClusterWithAbilities):
             name = self._client if isinstance(self._client, str) else self._client.title
             raise UsageError(f"{name} cannot reach a remote Docker engine: use --client {library.CLIENT_GO}")
         self.lock()
+        self._logs.begin()
         if self._origin == "existing":
             await self.find_networks()
             # Faults of a run that was killed would be blamed on the system under test.
             if residue := await self.residue(HARMLESS_MS):
                 hint = f"heal the cluster first: `quorumquake cluster heal {self.layout.name}`"
                 raise EnvironmentFailure(f"{'; '.join(residue)}; {hint}")
-        self._logs.begin()
-        if self._origin != "existing":
+        else:
             await self._create(on_step)
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]

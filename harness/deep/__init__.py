@@ -5,5 +5,6 @@ values long, and ``cold_keys.py`` and ``lone_key.py`` test old data beside the w
 
 On two cores the CPU limits the load, so a deep run saves it: churn keeps the regions few, moves share their questions
 to PD, stores probe less and log whole lines, and metrics are read rarely. The clients and the Raft proxy each use at
-most half of the cores. Clients do not avoid a stalled region, because a bug shows in the region that a fault disturbs.
+most half of the cores. More clients add CPU time and no transfers. A stalled region keeps its share of the clients
+(``workloads/parts/spread_load.py``), because a bug shows in the region that a fault disturbs.
 """

@@ -220,9 +220,12 @@ def test_an_aimed_fault_needs_half_the_clients_and_all_stores(beside, successes,
     assert (generator.next(Context(SECOND, tuple(threads), threads, Streams(1))).f == "deaf-leader") is begins
 
 
-@pytest.mark.parametrize(("aimed_ends_s", "earliest_s", "latest_s"), [(7, 7, 7), (60, 45, 59)])
+@pytest.mark.parametrize(("aimed_ends_s", "earliest_s", "latest_s"), [(8, 8, 8), (7, 45, 59), (60, 45, 59)])
 def test_aimed_faults_do_not_keep_a_disruptive_one_from_happening(aimed_ends_s, earliest_s, latest_s):
-    """The pause precedes a waiting aimed fault, and at its last chance it does not wait for an open one."""
+    """Only in the run's first eighth does a waiting aimed fault precede the pause.
+
+    At its last chance, the pause does not wait for an open one.
+    """
     faults = (PlannedFault(3, "deaf-leader", 0, 0, {}), PlannedFault(4, "late-heir", SECOND, 0, {}), PAUSE)
     generator = ScheduleGenerator(Schedule(faults, 60 * SECOND), real=True)
     begun = {}

@@ -70,3 +70,28 @@ def test_the_bound_starts_when_the_leader_falls_silent(leads_until_s, starts_s):
     stalls = prober.stalls.found()
     assert [stall.start // SECOND for stall in stalls] == starts_s
     assert all(stall.proof for stall in stalls)
+
+
+@pytest.mark.parametrize(("hurries", "rests"), [(True, [1, 1, 1, 0, 1]), (False, [1] * 5)])
+def test_only_the_sweep_that_ends_a_failure_may_skip_its_rest(hurries, rests):
+    world = HangingLeader(0)
+    prober = Prober(world, world, world, Conditions, b"")
+    prober.hurries = hurries
+    ends = []
+
+    async def sleep_until(time):
+        ends.append(time)
+        await asyncio.sleep(0)
+
+    async def count_rests(attempts):
+        async def probe(_):
+            return attempts
+
+        ends.clear()
+        due = world.now() + SECOND
+        await prober.sweep(probe)
+        return ends.count(due)
+
+    world.sleep_until = sleep_until
+    failed = [replace(STUCK, replicas=None)]
+    assert [asyncio.run(count_rests(attempts)) for attempts in ([], failed, failed, [], [])] == rests

@@ -1,6 +1,8 @@
 """Which clusters that do not get ready may be probed for a stall."""
 
 import asyncio
+import contextlib
+import math
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -50,3 +52,18 @@ def test_a_replica_is_a_suspect_only_if_its_store_keeps_up_elsewhere(monkeypatch
     with pytest.raises(EnvironmentFailure, match="not ready") as raised:
         asyncio.run(readiness.wait_until_ready(api, 3, AsyncMock()))
     assert raised.type is expected
+
+
+@pytest.mark.parametrize(
+    ("replicas", "is_new", "waits"), [(3, True, False), (3, False, True), (1, True, True)], ids=["new", "old", "single"]
+)
+def test_only_new_replicas_prove_that_pd_has_made_its_own_splits(monkeypatch, replicas, is_new, waits):
+    monkeypatch.setattr(readiness, "READY_S", 0)
+    api = AsyncMock()
+    api.stores.return_value = [SimpleNamespace(state="Up")] * 3
+    api.replicas.return_value = replicas
+    stores = STORES[:replicas]
+    api.regions.return_value = [PdRegion(2, b"", b"", stores, leader=1, healthy=True, voters=stores, epoch=(1, 1))]
+    monkeypatch.setattr(readiness, "STABLE_S", math.inf)
+    with pytest.raises(EnvironmentFailure, match="keep changing") if waits else contextlib.nullcontext():
+        asyncio.run(readiness.wait_until_ready(api, 3, AsyncMock(), is_new=is_new))
