@@ -26,11 +26,11 @@ class AddedBank(DeepRun):
 
     def can_draw(self, turn: Turn) -> bool:
         """Offer a round if the bank would otherwise fall below its share of the time."""
-        return needs_bank(turn) or (not turn.drawn and _may_add_bank(turn))
+        return needs_bank(turn)
 
     def comes_first(self, turn: Turn) -> bool:
         """Take the first round even if ``--diff`` aims the search elsewhere. Only ``--against`` precedes it."""
-        return not turn.drawn and (turn.tally.drawn > 0 or not turn.tally.lockstep)
+        return turn.tally.drawn == (1 if turn.tally.lockstep else 0)
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw a guided round with the bank as its workload."""
@@ -49,8 +49,4 @@ def needs_bank(turn: Turn) -> bool:
     lengths = [round_.testing_s or longest_s for round_ in rounds]
     bank_s = sum(length for round_, length in zip(rounds, lengths, strict=True) if round_.recipe.workload == BANK)
     is_short = bank_s < _SHARE * (sum(lengths) + longest_s)
-    return is_short and _may_add_bank(turn)
-
-
-def _may_add_bank(turn: Turn) -> bool:
-    return not turn.tally.workload and BANK not in beyond_driver(turn.given)
+    return is_short and not turn.tally.workload and BANK not in beyond_driver(turn.given)
