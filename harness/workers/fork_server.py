@@ -31,9 +31,13 @@ class ForkServer:
     Args:
         job: what the client processes need.
         log: the file to which the client processes append their standard error. None: the harness's standard error.
+
+    Attributes:
+        environment: the variables that it has inherited.
     """
 
     def __init__(self, job: Job, log: Path | None = None) -> None:
+        self.environment = dict(os.environ)
         with contextlib.nullcontext() if log is None else log.open("ab") as errors:
             self._process = Child.spawn(
                 serve,

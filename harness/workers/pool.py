@@ -133,12 +133,15 @@ class WorkerPool:
         self._job = msgspec.structs.replace(self._job, trace=str(path.absolute()))
 
     def warm_up(self, addresses: tuple[str, ...], routes: Sequence[str], access: Access) -> None:
-        """Let the fork server import its modules while the cluster starts. ``start`` keeps it if these values stay."""
+        """Let the fork server import its modules while the cluster starts. ``start`` keeps it if nothing changes.
+
+        That includes the environment, in which the tunnel to a remote engine announces itself.
+        """
         self._use_job(addresses=addresses, routes=tuple(routes), access=access)
 
     def _use_job(self, **changes: Any) -> None:
         job = msgspec.structs.replace(self._job, **changes)
-        if self._forker is None or job != self._job:
+        if self._forker is None or (job, os.environ) != (self._job, self._forker.environment):
             if self._forker is not None:
                 self._forker.close()
             self._job, self._forker = job, ForkServer(job, self._log)
