@@ -25,7 +25,7 @@ PROGRAM = """import quorumquake as qq
 finished = qq.run(qq.plan_run(qq.make_spec("append", seed=5, time_limit={size})))
 assert finished.results.valid is True and len(finished.history.to_frame())
 """
-GATE = 'workloads = ["bank"]\nseeds = "1-{size}"\n[options]\ntime-limit = "20s"\n'
+GATE = 'workloads = ["bank"]\nseeds = "1-{size}"\n[options]\ncluster = "sim"\ntime-limit = "20s"\n'
 INVALID = f"{QQ} run bank --bug minority-leader --seed 1 --time-limit {{size}}"
 DRILL = f"{QQ} drill --only store-dies --seed 5 --payments {{size}}"
 

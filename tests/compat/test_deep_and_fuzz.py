@@ -33,6 +33,7 @@ def test_the_deep_scenario_is_planned_as_it_was_written():
     stored = tomllib.loads((FILES / "deep-scenario.toml").read_text())
     stored["workload-opt"]["scans"] = "forward"  # dea329fd lacks this option, and scans only forward
     stored["workload-opt"]["lock_runs"] = 0  # it also lacks this one, and has no hot account
+    stored["workload-opt"]["load"] = "uniform"  # and it draws accounts at random
     plan = plan_run(read_scenario(FILES / "deep-scenario.toml", {}).spec)
     assert tomllib.loads(scenario_text(scenario_of(plan.spec, plan.schedule))) == stored
 
