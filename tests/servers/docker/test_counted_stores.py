@@ -56,8 +56,8 @@ async def serve_once(host):
 async def live(cluster, image):
     try:
         await cluster._create(ignore_step)
-        pd, restarted, renewed, removed, lost, _never_started = cluster.hosts.values()
-        await asyncio.gather(*map(serve_once, (pd, restarted, renewed, removed, lost)))
+        _running_pd, restarted, renewed, removed, lost, _never_started = cluster.hosts.values()
+        await asyncio.gather(*map(serve_once, (restarted, renewed, removed, lost)))
         await cluster.replace_host(restarted.name, image, ["/tikv-server", "--again"])
         await cluster.renew_host(renewed.name, ["/tikv-server"])
         await asyncio.gather(serve_once(restarted), serve_once(renewed))
