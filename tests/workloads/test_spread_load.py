@@ -67,7 +67,9 @@ def test_partial_reads_beside_opened_accounts_are_no_anomaly(judged, accounts):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("bug", ["minority-leader", "skip-write-conflict"])
-def test_the_load_finds_planted_bugs(judged, bug):
-    results, _ = judged(workload_options={"accounts": 40, "load": "spread"}, seed=1, bug=bug, time_limit=60)
+@pytest.mark.parametrize(("bug", "rate", "seconds"), [("minority-leader", 75, 60), ("skip-write-conflict", 0, 2)])
+def test_the_load_finds_planted_bugs(judged, bug, rate, seconds):
+    """Conflicts need clients without pauses, as ``--rate auto`` has them."""
+    options = {"accounts": 40, "load": "spread"}
+    results, _ = judged(workload_options=options, seed=1, bug=bug, rate=rate, time_limit=seconds)
     assert results.valid is False
