@@ -44,7 +44,7 @@ ROWS = {
     "run": Row(f"{QQ} run bank --seed 5 --time-limit {{size}}"),
     "rate": Row(f"{QQ} run bank --seed 5 --rate {{size}}", (75, 750)),
     "payments": Row(f"{QQ} run payments --seed 5 --nemesis none {{size}}",
-                    ("--rate 20 --time-limit 500", "--rate 1000 --time-limit 10")),
+                    ("--payments 20 --time-limit 500", "--payments 1000 --time-limit 10")),
     "drill": Row(DRILL, (20, 200)),
     "gate": Row(f"{QQ} gate gate.toml", (1, 10), input=("gate.toml", GATE)),
     "explore": Row(f"{QQ} explore bank --seed 5 --runs {{size}}", (10, 100)),
