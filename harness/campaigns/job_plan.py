@@ -54,10 +54,14 @@ class Demand(NamedTuple):
 
 
 class JobPlan(NamedTuple):
-    """A slot for each job, and the plan in one line. A single job has no slot: it gets the whole machine."""
+    """A slot for each job, and the plan in one line. A single job has no slot: it gets the whole machine.
+
+    ``overlapping`` has two slots if the machine can hold the cluster of that job's next trial too.
+    """
 
     slots: tuple[Slot, ...]
     sentence: str
+    overlapping: tuple[Slot, ...] = ()
 
     def lines(self) -> list[str]:
         """Return the sentence, and a line for each slot."""
@@ -90,7 +94,8 @@ def plan_jobs(capacity: Capacity, demand: Demand, asked: int = AUTO_JOBS, most: 
     free = f" and {amount(capacity.memory)} of free memory" if capacity.memory else ""
     engine = f"{cores:g} core{'' if cores == 1 else 's'}{free}"
     if jobs == 1:
-        return JobPlan((), "; ".join(filter(None, (f"1 job at a time on {engine}", why))))
+        sentence = "; ".join(filter(None, (f"1 job at a time on {engine}", why)))
+        return JobPlan((), sentence, _overlapping(capacity, demand) if most > 1 else ())
     if jobs > subnets:
         raise UsageError(f"subnet {demand.subnet} is too small for {jobs} jobs: give a larger one, or fewer --jobs")
     size = len(capacity.cores) // jobs if capacity.can_pin else 0  # all get equally many, so runs are comparable
@@ -106,6 +111,13 @@ def plan_jobs(capacity: Capacity, demand: Demand, asked: int = AUTO_JOBS, most: 
     if 0 < memory < demand.memory:
         parts.append(f"the memory may not suffice, because a job may need {amount(demand.memory)}")
     return JobPlan(slots, "; ".join(filter(None, parts)))
+
+
+def _overlapping(capacity: Capacity, demand: Demand) -> tuple[Slot, ...]:
+    memory = capacity.memory // 2
+    if memory < demand.memory or _most_subnets(capacity, demand) <= 1:
+        return ()
+    return tuple(Slot(memory=memory, asked_subnet=demand.subnet, subnet=own) for own in _subnets(capacity, demand, 2))
 
 
 def _is_default(demand: Demand) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from quorumquake.cluster.hosts.docker.capacity import Capacity, measure_capacity
 from quorumquake.cluster.tikv_in_docker.cluster import engine_answers
 from quorumquake.harness.campaigns.job_plan import Demand, JobPlan, plan_jobs
+from quorumquake.harness.campaigns.overlap import OverlappingWorker
 from quorumquake.harness.campaigns.workers import SlotWorker, Worker
 from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.config.options import RunSpec
@@ -25,13 +26,13 @@ def plan_machines(
     measure = _estimate_capacity if dry_run else measure_capacity
     for machine, future in [(machine, machine.submit(measure)) for machine in machines]:
         try:
-            slots, sentence = plan_jobs(machine.result(future), demand, asked, min(most, machine.most_jobs))
+            plan = plan_jobs(machine.result(future), demand, asked, min(most, machine.most_jobs))
         except EnvironmentFailure as failure:  # the rounds will show whether the machine works at all
-            slots, sentence = (), f"1 job at a time, because the engine cannot be measured: {failure}"
-        if machine.address:
-            threads = "; the worker has no more threads" if (len(slots) or 1) == machine.most_jobs else ""
-            sentence = f"{machine.address}: {sentence}{threads}"
-        plans[machine] = JobPlan(slots, sentence)
+            plan = JobPlan((), f"1 job at a time, because the engine cannot be measured: {failure}")
+        if machine.address:  # its trials do not overlap, because a handover needs this machine's files
+            threads = "; the worker has no more threads" if (len(plan.slots) or 1) == machine.most_jobs else ""
+            plan = JobPlan(plan.slots, f"{machine.address}: {plan.sentence}{threads}")
+        plans[machine] = plan
     return plans
 
 
@@ -63,7 +64,8 @@ def side_by_side(plans: Mapping[Worker, JobPlan]) -> list[Worker]:
     workers: list[Worker] = []
     for machine, plan in plans.items():
         say(plan.sentence)
-        workers += [SlotWorker(machine, slot) for slot in plan.slots] or [machine]
+        single = OverlappingWorker(machine, plan.overlapping) if plan.overlapping else machine
+        workers += [SlotWorker(machine, slot) for slot in plan.slots] or [single]
     return workers
 
 

@@ -134,6 +134,8 @@ class _Loop[R]:
                     self._collect(place)
                 if self._source.in_order and self._is_over():
                     break  # which of the later trials have ended is a matter of timing
+                if self._is_found() and self._has_only_early_trial():
+                    break
                 if time.monotonic() >= self._save_at:
                     self._save()
         finally:
@@ -146,7 +148,7 @@ class _Loop[R]:
         """Give each worker as many trials as it takes and the limits allow. Return whether any trial is running."""
         busy = Counter(worker for worker, _ in self._running.values())
         for worker in self._workers:
-            for _ in range(worker.capacity - busy[worker]):
+            while worker.has_room(busy[worker]):
                 if worker in self._waiting or not self._wants_trial():
                     break
                 if (task := self._source.draw(worker)) is None:
@@ -154,12 +156,19 @@ class _Loop[R]:
                     break
                 self._running[self._drawn] = worker, worker.submit(task)
                 self._drawn += 1
+                busy[worker] += 1
                 self._save_soon()
         return bool(self._running)
 
+    def _is_found(self) -> bool:
+        return self._limits.until_found and self._counted[Counted.FOUND] > 0
+
+    def _has_only_early_trial(self) -> bool:
+        """Return whether nothing runs but a trial that began while the one before it ended, and so has hardly tested."""
+        return all(worker.overlaps and place == self._drawn - 1 for place, (worker, _) in self._running.items())
+
     def _is_over(self) -> bool:
-        is_found = self._limits.until_found and self._counted[Counted.FOUND] > 0
-        return is_found or self._was_stopped or self._must_stop()
+        return self._is_found() or self._was_stopped or self._must_stop()
 
     def _wants_trial(self) -> bool:
         is_late = self._drawn > 0 and self._drawn % self._source.batch == 0 and time.monotonic() >= self._deadline

@@ -38,10 +38,12 @@ class Worker:
         capacity: how many tasks the worker runs at a time.
         address: the address of a dask worker; empty for this machine.
         most_jobs: the largest number of slots that the worker can have.
+        overlaps: whether its second task is only the next one of a single job, which has begun early.
     """
 
     address = ""
     most_jobs: float = math.inf
+    overlaps = False
 
     def __init__(self, executor: Executor, capacity: int = 1) -> None:
         self._executor = executor
@@ -51,6 +53,10 @@ class Worker:
     def name(self) -> str:
         """The name of the worker in messages."""
         return self.address
+
+    def has_room(self, running: int) -> bool:
+        """Return whether the worker takes a further task now, beside this many."""
+        return running < self.capacity
 
     def submit[R](self, task: Callable[[], R]) -> Future[R]:
         """Begin a task, which must be picklable. Raises EnvironmentFailure if the worker has disappeared."""

@@ -48,6 +48,7 @@ from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.records.crowding import Sample, crowding_during, crowding_in, watching_machine
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.system.handover import current_handover
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.fuzz.crash import Crash
@@ -147,6 +148,7 @@ class FuzzSession:
             await self._watched.start(self._say_progress)
             record_settings(self.cluster, self._result)
             await self._choose_steps(program)
+            await current_handover().wait()
             if not self._tally.drawn:  # only now is it certain that a new folder stays
                 make_latest_beside(self._folder)
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:

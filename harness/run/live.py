@@ -37,6 +37,7 @@ from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.run.tasks import during_run, unless_stopped, warn_of_lost_errors
+from quorumquake.harness.system.handover import current_handover
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool
@@ -144,6 +145,7 @@ class LiveRun:
                 should_stop=partial(self._should_stop, clock),
                 observe=self._watcher.observe,
             )
+        current_handover().end_test()
         self.interrupted = outcome.interrupted and not run.is_stopping(StopMode.ENOUGH) and not self._alarm
 
     async def release(self) -> None:
@@ -256,6 +258,7 @@ class LiveRun:
                 await self._hosts.occupy(splits, step)
         step("writing the initial values")
         await pool.call("setup")
+        await current_handover().wait()
 
     def _access(self) -> Access:
         return replace(Access.of(self._spec), names=facilities_of(self._cluster).names)

@@ -28,6 +28,7 @@ from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.system.handover import current_handover
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.steps import REST_NS
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
@@ -56,7 +57,12 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
         main = any_of(main, time_limit(faults, limit_ns + nemesis.overtime_ns))
     healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
     final = phases(*_final_phases(run))
-    return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))
+
+    def after_load() -> Generator:
+        current_handover().end_load()
+        return final
+
+    return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(after_load))))
 
 
 def _until_rested(load: Generator, faults: ScheduleGenerator) -> Generator:

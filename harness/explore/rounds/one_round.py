@@ -8,6 +8,7 @@ import tempfile
 import time
 import traceback
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -17,6 +18,9 @@ from quorumquake.harness.explore.rounds.order import RoundOrder, failed_round, f
 from quorumquake.harness.explore.rounds.states import recorded_states
 from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.system.handover import current_handover
+
+_LATE_S: Final = 30  # how much the wait for the round before may delay the end of the search
 
 
 class RoundResult(msgspec.Struct, frozen=True):
@@ -34,6 +38,8 @@ def run_round(order: RoundOrder) -> RoundResult:
         KeyboardInterrupt: the round was stopped before its first operation.
     """
     began = time.monotonic()
+    handover = current_handover()
+    handover.give_up_at = began + max(order.left_s - order.length_s, 0) + _LATE_S
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
         with counting(order.changed_code) as counts:
             try:
@@ -45,7 +51,7 @@ def run_round(order: RoundOrder) -> RoundResult:
         if folder:
             _add_recorded_states(ended, folder)
         ended.overhead_s = time.monotonic() - began - ended.testing_s
-        if not ended.findings or folder is None:
+        if not ended.findings or folder is None or handover.gave_up:
             return RoundResult(ended)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
         return RoundResult(ended, f"{folder.name.partition('-')[0]}-round{order.number}", archive.read_bytes())
