@@ -30,7 +30,7 @@ PENDING: Final = Pending()
 
 
 class Context(msgspec.Struct):
-    """What a generator knows when it is asked for an operation.
+    """What a generator knows when it is asked for an operation. ``free`` and ``processes`` change after the call.
 
     Attributes:
         time: nanoseconds since the start of the run.
@@ -43,7 +43,7 @@ class Context(msgspec.Struct):
     """
 
     time: int
-    free: tuple[int | str, ...]
+    free: Sequence[int | str]
     processes: Mapping[int | str, int | str]
     streams: Streams
     narrowed: Callable[[int, bool], Context] | None = None

@@ -11,6 +11,7 @@ process ``nemesis``.
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from operator import indexOf
 from typing import Final, cast
 
 import msgspec
@@ -198,12 +199,13 @@ async def interpret(
 class _Worker:
     """One thread, the process that it currently runs as, and the client of this process."""
 
-    __slots__ = ("client", "inbox", "open", "process", "task", "thread")
+    __slots__ = ("client", "inbox", "is_free", "open", "process", "task", "thread")
 
     def __init__(self, thread: int | str, client: GuardedClient, process: str | None = None) -> None:
         self.thread = thread
         self.process = process or thread
         self.client = client
+        self.is_free = False
         self.open: Op | None = None  # the invocation without a completion
         self.inbox: asyncio.Future[Op] = asyncio.get_running_loop().create_future()
         self.task: asyncio.Task[None] | None = None
@@ -224,10 +226,10 @@ class _Run:
         self._loop = asyncio.get_running_loop()
         self._workers: dict[int | str, _Worker] = {}
         self._processes: dict[int | str, int | str] = {}
-        self._free: dict[int | str, None] = {}  # an ordered set: the thread that became free first is first
+        self._free: list[int | str] = []  # the thread that became free first is first
         # The same two for only the clients (at False) and only the nemesis. There may be thousands of idle clients.
         self._own_processes: tuple[dict[int | str, int | str], ...] = ({}, {})
-        self._own_free: tuple[dict[int | str, None], ...] = ({}, {})
+        self._own_free: tuple[list[int | str], ...] = ([], [])
         self._alarm: asyncio.TimerHandle | None = None  # the next call of the generator, if it gave a future operation
         self._alarm_at = 0
         self._last_steps: asyncio.TimerHandle | None = None
@@ -247,10 +249,18 @@ class _Run:
         self._processes[worker.thread] = self._own_processes[worker.process == NEMESIS][worker.thread] = worker.process
 
     def _note_free(self, worker: _Worker) -> None:
-        self._free[worker.thread] = self._own_free[worker.process == NEMESIS][worker.thread] = None
+        if not worker.is_free:
+            worker.is_free = True
+            self._free.append(worker.thread)
+            self._own_free[worker.process == NEMESIS].append(worker.thread)
+
+    def _note_busy(self, worker: _Worker) -> None:
+        worker.is_free = False
+        for free in (self._free, self._own_free[worker.process == NEMESIS]):
+            del free[-1 - indexOf(reversed(free), worker.thread)]  # from the end, because the idle reserve comes first
 
     def _narrowed(self, time: int, nemesis: bool) -> Context:
-        return Context(time, tuple(self._own_free[nemesis]), self._own_processes[nemesis], self.streams)
+        return Context(time, self._own_free[nemesis], self._own_processes[nemesis], self.streams)
 
     async def until_done(self, should_stop: Callable[[], bool]) -> Outcome:
         for worker in self._workers.values():
@@ -279,7 +289,7 @@ class _Run:
         try:
             while self._free and not self._ending:
                 now = self.clock.now()
-                ctx = Context(now, tuple(self._free), self._processes, self.streams, self._narrowed)
+                ctx = Context(now, self._free, self._processes, self.streams, self._narrowed)
                 answer = self.generator.next(ctx)
                 if answer is None:
                     self._ending = True
@@ -317,7 +327,8 @@ class _Run:
             thread = process % self.concurrency if self.concurrency else process
         else:
             thread = next(iter(self._own_free[True]), process)
-        if thread not in self._free or self._processes[thread] != process:
+        worker = self._workers.get(thread)
+        if worker is None or not worker.is_free or worker.process != process:
             raise RuntimeError(f"the generator gave {op.f!r} to process {process!r}, which is not free")
         entry_type = INFO if process == NEMESIS else INVOKE
         try:
@@ -325,8 +336,7 @@ class _Run:
         except UNRECORDABLE as error:
             text = f"the value of the operation {op.f!r} cannot be recorded: {op.value!r:.80}"
             raise UsageError(f"{text} ({error})") from error
-        del self._free[thread], self._own_free[process == NEMESIS][thread]
-        worker = self._workers[thread]
+        self._note_busy(worker)
         worker.open = op
         worker.inbox.set_result(op)
         self._notify(op)
@@ -423,7 +433,7 @@ class _Run:
         self._finish_if_idle()
 
     def _busy(self) -> list[_Worker]:
-        return [worker for worker in self._workers.values() if worker.thread not in self._free]
+        return [worker for worker in self._workers.values() if not worker.is_free]
 
     def _cancel_busy(self) -> None:
         for worker in self._busy():
