@@ -147,12 +147,17 @@ async def _places(aims: Aims, keys: Sequence[bytes], *, wants_spare: bool) -> As
         await asyncio.sleep(AGAIN_S)
 
 
+async def known_place(aims: Aims, key: bytes) -> Place | None:
+    """Return where a key's region is; None if it has no leader, or if PD does not answer."""
+    try:
+        return await aims.place_of(key)
+    except Exception:  # noqa: BLE001 (the search for a region reports that if it lasts)
+        return None
+
+
 async def _is_still_at(aims: Aims, key: bytes, place: Place) -> bool:
     """Return whether a key's region has kept the leader and followers of ``place``, and PD has not begun to move it."""
-    try:
-        now = await aims.place_of(key)
-    except Exception:  # noqa: BLE001 (PD does not answer; the search reports that if it lasts)
-        return False
+    now = await known_place(aims, key)
     if now is None or (now.is_moving and not place.is_moving):
         return False
     return now.region == place.region and now.leader == place.leader and set(now.followers) >= set(place.followers)

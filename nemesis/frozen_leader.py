@@ -11,6 +11,7 @@ from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.system.aio import until
+from quorumquake.nemesis.aimed_faults import known_place
 from quorumquake.nemesis.effects import Paused, Severed
 from quorumquake.nemesis.fault import InstantFault
 from quorumquake.nemesis.given_targets import complete_key
@@ -65,7 +66,7 @@ class FrozenLeader(InstantFault):
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Freeze and cut off the leader. Return it, and evidence that is verified if PD has reported another leader."""
-        find = partial(_place_of, cast("Aims", situation.faults), situation.keys[plan["key"]])
+        find = partial(known_place, cast("Aims", situation.faults), situation.keys[plan["key"]])
         place = await find()
         if place is None or len(place.followers) < USUAL_REPLICAS - 1:
             raise NotApplicable("the region lacks a leader, or two followers")
@@ -89,10 +90,3 @@ class FrozenLeader(InstantFault):
 
 def _election_s(topology: Topology) -> float:
     return ELECTION_TICKS * topology.tick_ms / 1000
-
-
-async def _place_of(aims: Aims, key: bytes) -> Place | None:
-    try:
-        return await aims.place_of(key)
-    except Exception:  # noqa: BLE001 (PD does not answer, so no leader is known)
-        return None

@@ -43,10 +43,7 @@ FINAL_VIAS: Final = ("batch_get", "scan", "snapshot")
 FINAL_ATTEMPTS: Final = 30
 RETRY_NS: Final = 500 * MILLISECOND
 OPEN_OR_CLOSE_CHANCE: Final = (1, 10)  # that a transfer creates or deletes a key; most must contend for existing ones
-IN_LAST_REGION_CHANCE: Final = (
-    4,
-    10,
-)  # the same for ``load=spread``, where only one of four regions has such transfers
+IN_LAST_REGION_CHANCE: Final = (4, 10)  # the same for ``load=spread``, where one of four regions has such transfers
 
 
 class Bank(InEpochs):
