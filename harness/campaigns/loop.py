@@ -164,7 +164,7 @@ class _Loop[R]:
         return self._limits.until_found and self._counted[Counted.FOUND] > 0
 
     def _has_only_early_trial(self) -> bool:
-        """Return whether nothing runs but a trial that began while the one before it ended, and so has hardly tested."""
+        """Return whether nothing runs but a trial that began while the one before it ended. It has hardly tested."""
         return all(worker.overlaps and place == self._drawn - 1 for place, (worker, _) in self._running.items())
 
     def _is_over(self) -> bool:

@@ -6,18 +6,30 @@ import signal
 import tempfile
 import threading
 import time
+from collections import defaultdict
 from functools import partial
+from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
 from quorumquake.harness.campaigns.loop import Counted, Limits, Listed, carry_out
 from quorumquake.harness.campaigns.overlap import OverlappingWorker
 from quorumquake.harness.campaigns.processes import _ProcessExecutor
-from quorumquake.harness.campaigns.workers import Worker
+from quorumquake.harness.campaigns.workers import ThisThread, Worker
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.system.handover import Handover, current_handover
+from quorumquake.harness.core.interfaces import Watcher
+from quorumquake.harness.explore.rounds import one_round
+from quorumquake.harness.explore.rounds.deep_run import DeepRun
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.announcement import CHECKING
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import run
+from quorumquake.harness.system.handover import Handover, current_handover, with_handover
 from quorumquake.harness.system.memory import GB
 from quorumquake.harness.system.slot import Slot, current_slot
 
@@ -122,8 +134,31 @@ def test_a_finding_ends_the_search_without_the_trial_that_has_started_meanwhile(
     assert ended == {0: "a"}
 
 
-def test_a_trial_gives_up_if_the_one_before_takes_its_time(tmp_path):
-    handover = Handover(before=tmp_path, give_up_at=time.monotonic())
-    with pytest.raises(EnvironmentFailure, match="used up the time"):
-        asyncio.run(handover.wait())
-    assert handover.gave_up
+def test_a_run_lets_the_next_cluster_start_after_its_faults_and_test_after_its_last_read(tmp_path):
+    class Watching(Watcher):
+        def observe(self, op):
+            stages[op.is_final].add((handover.is_loading, handover.testing.exists()))
+
+        def say(self, sentence):
+            stages[sentence].add((handover.is_loading, handover.testing.exists()))
+
+    stages, handover = defaultdict(set), Handover(tmp_path / "loading", tmp_path / "testing")
+    handover.loading.touch()
+    handover.testing.touch()
+    plan = plan_run(make_spec("bank", seed=1, nemesis="kill", time_limit=2, out=str(tmp_path)))
+    with_handover(handover, partial(run, replace(plan, needs_report=lambda *_: False), Watching()))
+    assert (stages[False], stages[True], stages[CHECKING]) == ({(True, True)}, {(False, True)}, {(False, False)})
+
+
+def test_a_round_does_not_begin_if_the_one_before_has_taken_its_time(tmp_path, monkeypatch, capsys):
+    def wait_with_logs(_, order, scratch):
+        RunFolder.create(Path(scratch), "bank", "seed1")
+        asyncio.run(current_handover().wait())
+
+    monkeypatch.setattr(DeepRun, "run", wait_with_logs)
+    monkeypatch.setattr(one_round, "_LATE_S", 0)
+    tally = RoundsTally(1, "bank", {}, nemeses=("kill",))
+    source = Rounds(tmp_path, tally, 60, (), deadline=time.monotonic() + 60)
+    outcome = with_handover(Handover(before=tmp_path), source.draw(ThisThread()))
+    assert (source.record(0, outcome, ThisThread()), tally.rounds) == (Counted.NOT, [])
+    assert "round 1 did not begin: the round before it has used up the time" in capsys.readouterr().err

@@ -101,3 +101,13 @@ def test_clean_removes_the_clusters_of_killed_jobs_but_not_those_of_running_ones
     assert process.returncode == ExitCode.ENVIRONMENT, out + err
     assert shell.run("cluster", "clean").returncode == 0
     assert not shell.clusters()
+
+
+def test_a_single_job_starts_its_next_cluster_early_but_tests_one_at_a_time(shell):
+    alone = ("set", "--cluster", "docker", "--jobs", "1", "--kv", "1", *SMALLEST)
+    search = shell.start("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images)
+    wait_until(lambda: len(list(shell.folder.glob("runs/explore/2*/round*"))) == 2, search)
+    out, err = search.communicate()
+    assert search.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), out + err
+    assert err.index("round 2, 10 s") < err.index("round 1: ") < err.index("round 2: ")
+    assert not shell.clusters()
