@@ -54,7 +54,6 @@ ROWS = {
     "known": Row(f"{QQ} known runs/latest", before=INVALID),
     "replay": Row(f"{QQ} replay runs/latest", code=1, before=INVALID),
     "shrink": Row(f"{QQ} shrink runs/latest", code=1, before=INVALID),
-    "bug-report": Row(f"{QQ} bug-report runs/latest", before=INVALID),
     "compare": Row(f"{QQ} compare runs runs", (2, 20), before=f"{QQ} run bank --time-limit 10 --seeds 1-{{size}}"),
     "pytest": Row(f"{PYTHON} -m pytest test_bank.py", (1, 10), input=("test_bank.py", TEST)),
     "python": Row(f"{PYTHON} program.py", input=("program.py", PROGRAM)),
