@@ -44,7 +44,8 @@ async def _run_program(ground: Ground, regions: RangeRegions, steps: Sequence[St
     try:
         for step in steps:
             await runner.take(step)
-    finally:
+        await runner.end_faults("lose", "hold")
+    finally:  # the storm may end during a step, or between the removals of two rules
         await runner.end_faults("lose", "hold")
     healing = Healing(ground, regions, record)
     await healing.wait()  # before any other change, which could remove a stuck replica

@@ -1,10 +1,12 @@
 """The ranges of a storm on a model of regions."""
 
+import asyncio
 from collections import Counter
 
 import pytest
 
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.raft_tally import RaftTally
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.support.storm_model import MissedMergeSticks, Regions
 
@@ -78,3 +80,19 @@ def test_a_program_goes_on_after_an_order_without_effect(folder, answer, failure
     first = model.blow(folder, "split b; lead a 2", seconds=4, ranges=1)[0]
     assert [step.failure for step in first.steps] == [failure, ""]
     assert (1,) in model.orders  # PD takes no other order until this one is withdrawn
+
+
+class SlowRelay(Regions):
+    """Obeys at once, but answers a second later, as on a busy machine."""
+
+    async def remove_raft_rule(self, rule):
+        self.rules.pop(rule.id, None)
+        await asyncio.sleep(1)
+        return RaftTally()
+
+
+@pytest.mark.parametrize("seconds", [0.5, 1.5, 2.5])
+def test_no_rule_stays_if_the_storm_ends_while_a_program_removes_its_rules(folder, seconds):
+    regions = SlowRelay()
+    regions.blow(folder, "lose a to 2; lose a from 2; hold a to 3; lose a from 3", seconds, ranges=1)
+    assert not regions.rules
