@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from quorumquake.harness.campaigns.workers import Worker
-from quorumquake.harness.system.handover import Handover, with_handover
+from quorumquake.harness.core.handover import Handover, with_handover
 from quorumquake.harness.system.slot import InSlot, Slot
 
 

@@ -30,6 +30,7 @@ from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
@@ -48,7 +49,6 @@ from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.records.crowding import Sample, crowding_during, crowding_in, watching_machine
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
-from quorumquake.harness.system.handover import current_handover
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.fuzz.crash import Crash

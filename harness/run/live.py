@@ -21,6 +21,7 @@ from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
+from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
@@ -37,7 +38,6 @@ from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.run.tasks import during_run, unless_stopped, warn_of_lost_errors
-from quorumquake.harness.system.handover import current_handover
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool

@@ -21,6 +21,7 @@ from quorumquake.harness.core.generators import (
     time_limit,
     written,
 )
+from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.core.interfaces import Generator, Inspects, ReadsBack
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.time import SECOND
@@ -28,7 +29,6 @@ from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of
-from quorumquake.harness.system.handover import current_handover
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.steps import REST_NS
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS

@@ -13,12 +13,12 @@ from typing import Final
 import msgspec
 
 from quorumquake.cluster.tikv_in_docker.coverage import counting
+from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.explore.rounds.states import recorded_states
 from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.system.handover import current_handover
 
 _LATE_S: Final = 30  # how much the wait for the round before may delay the end of the search
 

@@ -20,6 +20,7 @@ from quorumquake.harness.campaigns.overlap import OverlappingWorker
 from quorumquake.harness.campaigns.processes import _ProcessExecutor
 from quorumquake.harness.campaigns.workers import ThisThread, Worker
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.handover import Handover, current_handover, with_handover
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.explore.rounds import one_round
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
@@ -29,7 +30,6 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.announcement import CHECKING
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.harness.system.handover import Handover, current_handover, with_handover
 from quorumquake.harness.system.memory import GB
 from quorumquake.harness.system.slot import Slot, current_slot
 
