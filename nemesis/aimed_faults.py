@@ -44,7 +44,7 @@ class Trap(NamedTuple):
     gather_s: float = 0  # after the catch, for further requests to be caught
     shielded: str = ""  # after that, other kinds of requests to this store and its other regions wait too
     before_s: float = 0  # from then to the order
-    release_s: float | None = None  # from the order to the release of ``caught``; None: when PD reports the change
+    release_s: float | None = None  # from the order to the release of ``caught``, unless PD reports the change sooner
     after_s: float = 0  # from the release until the fault may end
 
 
@@ -271,14 +271,13 @@ class LateHeir(_Aimed):
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
         """Return a plan to delay PD's messages to ``next_leader``, and to hold the region's writes while it changes.
 
-        The writes are released shortly after PD gets the order for the change. Ignores ``place``.
-
-        PD's report of the change is late too, so the writes do not wait for it. Several writes gather first, because
-        soon after the shield all clients wait, and only few reads of their keys still reach the old leader.
+        The writes are released when PD reports the change. That report can be late too, so they wait for less than
+        ``LATE_MS``. Several writes gather first, because soon after the shield all clients wait, and only few reads of
+        their keys still reach the old leader. Ignores ``place``.
         """
         late = [late_links(topology.pds, next_leader, self.LATE_MS)]
         writes = ("prewrite", "write")
-        return Trap(late, writes, gather_s=0.4, shielded=next_leader, before_s=0.3, release_s=0.4, after_s=0.4)
+        return Trap(late, writes, gather_s=0.4, shielded=next_leader, before_s=0.3, release_s=1.1, after_s=0.4)
 
 
 class OpenLocks(_Aimed):
