@@ -21,6 +21,7 @@ pingcap/tla-plus, and functions of TiKV at commit 8e964719:
 - ``rollback-protected``: ``rollback_lock``
 - ``min-commit-ts``: ``actions::commit``
 - ``commit-above-reads``: ``async_commit_timestamps``
+- ``commit-above-election``: ``require_updating_max_ts``; ``check_max_ts_synced``
 - ``safe-ts``: ``Resolver::resolve``; ``merge_safe_ts``
 
 The rules of transactions judge only applied entries, and leave out what TiKV allows or no message shows:
@@ -30,6 +31,7 @@ The rules of transactions judge only applied entries, and leave out what TiKV al
 - ``rollback-blocks``: pessimistic transactions
 - ``commit-above-reads``: stale reads, reads at the highest timestamp, scans of another epoch of the region, and reads
   that ended after the prewrite was sent
+- ``commit-above-election``: a leader that succeeds itself or a term without a leader, and merges
 - ``safe-ts``: pipelined transactions, commits that only lock or whose lock is not in the record, and whether a merge's
   source kept the safe timestamps that its target announced before the merge
 """
@@ -59,6 +61,7 @@ OF_TRANSACTIONS: Final = {
     "rollback-protected": "A rollback that removes a primary lock is protected.",
     "min-commit-ts": "A key does not commit below the min_commit_ts of its lock.",
     "commit-above-reads": "An async or one-phase commit lies above every read of its key that preceded the prewrite.",
+    "commit-above-election": "An async or one-phase commit lies above every read before its leader's election.",
     "safe-ts": "No put or delete commits at or below a safe timestamp that a leader announced for an earlier index.",
 }
 RULES: Final = OF_RAFT | OF_REGIONS | OF_TRANSACTIONS

@@ -1,4 +1,4 @@
-"""Checks the two rules that also need what clients knew, which is in the trace of requests."""
+"""Checks the rules that also need what clients knew, which is in the trace of requests."""
 
 import bisect
 import functools
@@ -12,7 +12,7 @@ from quorumquake.checkers.rules.group import Group, Logged
 from quorumquake.checkers.rules.transactions import Transactions
 from quorumquake.checkers.rules.wording import answer_line, client_key, key_name, request_line
 from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.history.store_message import Write
+from quorumquake.harness.history.store_message import Lock, Message, Write
 from quorumquake.harness.history.traced_request import TracedRequest
 
 _HIGHEST_TS: Final = 2**64 - 1
@@ -53,6 +53,8 @@ class ClientKnowledge:
         self._committed: dict[int, _Answers] = defaultdict(_Answers)  # indices, by region
         self._reads: dict[bytes, _Answers] = defaultdict(_Answers)  # timestamps, by stored key
         self._scans: dict[tuple[int, int], _Answers] = defaultdict(_Answers)  # timestamps, by region and version
+        self._all_reads = _Answers()  # timestamps
+        self._timed: list[tuple[Lock | Write, Logged]] = []  # each got its timestamp from the leader of its entry
         self._prewritten_at: dict[tuple[bytes, int], int] = {}  # by stored key and start_ts
         if trace:
             self._read(trace.each_between(*span))
@@ -74,6 +76,8 @@ class ClientKnowledge:
                 read = _Answer(answer.time, request.start_ts, request)
                 if request.type == "Scan":
                     self._scans[request.region, request.version].each.append(read)
+                if request.type in ("Get", "BatchGet", "Scan"):
+                    self._all_reads.each.append(read)
                 for key in keys if request.type in ("Get", "BatchGet") else ():
                     self._reads[key].each.append(read)
 
@@ -87,6 +91,14 @@ class ClientKnowledge:
             if logged and request.sent < logged.message.time < answered:
                 answer = _Answer(answered, logged.entry.index, request, logged)
                 self._committed[logged.message.region].each.append(answer)
+                self._note_timestamp(place, logged)
+
+    def _note_timestamp(self, place: tuple[bytes, int], logged: Logged) -> None:
+        command = logged.entry.command
+        if command.is_one_phase:
+            self._timed.append(self._transactions.commits[place])
+        elif place not in self._transactions.doubtful_prewrites:
+            self._timed += [(lock, logged) for lock in command.locks if lock.key == place[0] and lock.is_async]
 
     def check_read_indices(self, groups: Mapping[int, Group], cases: Cases) -> None:
         """Check each read index against the commits that a store or a client knew before the request."""
@@ -132,6 +144,29 @@ class ClientKnowledge:
             region = logged.message.region
             cases.breach("commit-above-reads", region, text, evidence, key=write.key, start_ts=write.start_ts)
 
+    def check_new_leaders(self, groups: Mapping[int, Group], cases: Cases) -> None:
+        """Check that a leader has raised its max_ts from PD before it gives a transaction a timestamp.
+
+        Reads of any key count, because PD had issued their timestamps before that one.
+        """
+        for change, logged in self._timed:
+            region = logged.message.region
+            campaign = _takeover(groups[region], logged.entry.term)
+            if campaign is None:
+                cases.undecided["commit-above-election"] += 1
+                continue
+            read = self._all_reads.highest_before(campaign.time)
+            ts = change.ts if isinstance(change, Write) else change.min_commit_ts
+            if read is None or read.value < ts:
+                cases.held["commit-above-election"] += 1
+                continue
+            text = (
+                f"On {key_name(change.key)}, a new leader let transaction {change.start_ts} commit from {ts} on, "
+                f"although a read at {read.value} had succeeded before its election."
+            )
+            evidence = [answer_line(read.request), campaign, logged.line(change.key)]
+            cases.breach("commit-above-election", region, text, evidence, key=change.key, start_ts=change.start_ts)
+
     def _read_above(self, write: Write, logged: Logged, before: int) -> TracedRequest | None:
         """Return a read of the key that would have seen the commit, and that was answered before this time."""
         read = self._reads[write.key].highest_before(before) if write.key in self._reads else None
@@ -153,3 +188,16 @@ class ClientKnowledge:
             if request.type == "Prewrite" and (request.more_keys or key in request.keys):
                 return None if self._trace.has_unmarked_gaps else request
         return None
+
+
+def _takeover(group: Group, number: int) -> Message | None:
+    """Return the request for votes with which the leader of a term replaced another one; None if that is not certain.
+
+    A store still proposes what it has prepared in the term before, so a leader that succeeds itself proves nothing.
+    """
+    term, before = group.terms.get(number), group.terms.get(number - 1)
+    if not (term and term.leader and term.is_whole and before and before.leader):
+        return None
+    campaign = term.campaigns.get(term.leader.sender)
+    is_first = campaign is not None and campaign.time < term.leader.time
+    return campaign if is_first and before.leader.sender != term.leader.sender else None

@@ -23,12 +23,14 @@ class Transactions:
 
     Attributes:
         prewrites: the first entry that prewrote a key, by the key and the start_ts.
+        doubtful_prewrites: those that may only rewrite a lock whose prewrite the record lacks.
         commits: likewise the first commit record, with its entry.
         timed_by_stores: the start_ts of the transactions with an async or one-phase commit.
     """
 
     def __init__(self, cases: Cases) -> None:
         self.prewrites: dict[tuple[bytes, int], Logged] = {}
+        self.doubtful_prewrites: set[tuple[bytes, int]] = set()
         self.commits: dict[tuple[bytes, int], tuple[Write, Logged]] = {}
         self.timed_by_stores: set[int] = set()
         self._cases = cases
@@ -86,7 +88,9 @@ class Transactions:
         if old and old.lock.kind in _PREWRITES:  # a new lifetime or min_commit_ts
             state.locks[key] = old._replace(lock=lock, logged=logged)
             return
-        state.locks[key] = HeldLock(lock, logged, follows_gap=state.has_gap and not is_known)
+        held = state.locks[key] = HeldLock(lock, logged, follows_gap=state.has_gap and not is_known)
+        if held.follows_gap:
+            self.doubtful_prewrites.add((key, lock.start_ts))
         if lock.kind in _PREWRITES:
             self._prewrite(lock, logged, state)
 

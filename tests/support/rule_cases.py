@@ -293,6 +293,31 @@ def one_phase_commit_below_a_scan(raft, twist):
     raft.apply(writes=(Write(A, 20, "P", 10),), is_one_phase=True)
 
 
+@breaks("commit-above-election", "above", "read afterwards", "stale-read", "same leader", "two phases", "rewritten")
+def async_prewrite_at_a_new_leader_below_a_read(raft, twist):
+    wire = raft.wire
+    if twist == "rewritten":
+        raft.prewrite(A, 10, is_async=True, min_commit_ts=20)
+    read = wire.ask("Get", 20, (b"qq/z",), modes=("stale-read",) * (twist == "stale-read"))
+    wire.answer(read)
+    raft.elect(1 if twist == "same leader" else 2)
+    if twist == "read afterwards":
+        wire.answer(read)
+    request = wire.ask("Prewrite", 10)
+    raft.prewrite(A, 10, is_async=twist != "two phases", min_commit_ts=20 + (twist == "above"))
+    wire.answer(request)
+
+
+@breaks("commit-above-election", "term without a leader")
+def one_phase_commit_at_a_new_leader_below_a_read(raft, twist):
+    raft.wire.answer(raft.wire.ask("BatchGet", 20, (b"qq/z",)))
+    raft.term += bool(twist)
+    raft.elect(2)
+    request = raft.wire.ask("Prewrite", 10)
+    raft.apply(writes=(Write(A, 20, "P", 10),), is_one_phase=True)
+    raft.wire.answer(request, commit_ts=20)
+
+
 @breaks("safe-ts", "above", "only a lock", "index covers it", "pipelined")
 def commit_at_a_safe_timestamp(raft, twist):
     raft.prewrite(A, 10, is_pipelined=twist == "pipelined")

@@ -85,7 +85,8 @@ def deep_run():
 def test_a_real_record_has_only_the_forgotten_lock(deep_run):
     results = check_rules(deep_run, None)
     assert [(found.rule, found.cause, found.count) for found in results.broken] == [("safe-ts", FORGOTTEN_LOCK, 1)]
-    assert [rule for rule in RULES if not results.counts[rule].checked] == ["read-index", "commit-above-reads"]
+    need_trace = ["read-index", "commit-above-reads", "commit-above-election"]
+    assert [rule for rule in RULES if not results.counts[rule].checked] == need_trace
     assert not any(results.counts[rule].undecided for rule in (*OF_REGIONS, "min-commit-ts", "safe-ts"))
 
 
