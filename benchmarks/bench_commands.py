@@ -27,6 +27,7 @@ assert finished.results.valid is True and len(finished.history.to_frame())
 """
 GATE = 'workloads = ["bank"]\nseeds = "1-{size}"\n[options]\ncluster = "sim"\ntime-limit = "20s"\n'
 INVALID = f"{QQ} run bank --bug minority-leader --seed 1 --time-limit {{size}}"
+BOTH_SIDES = f"for side in a b; do {QQ} run bank --time-limit 2 --seeds 1-{{size}} --out $side; done"
 DRILL = f"{QQ} drill --only store-dies --seed 5 --payments {{size}}"
 
 
@@ -54,7 +55,7 @@ ROWS = {
     "known": Row(f"{QQ} known runs/latest", before=INVALID),
     "replay": Row(f"{QQ} replay runs/latest", code=1, before=INVALID),
     "shrink": Row(f"{QQ} shrink runs/latest", code=1, before=INVALID),
-    "compare": Row(f"{QQ} compare runs runs", (2, 20), before=f"{QQ} run bank --time-limit 10 --seeds 1-{{size}}"),
+    "compare": Row(f"{QQ} compare a b", (8, 80), before=BOTH_SIDES),
     "pytest": Row(f"{PYTHON} -m pytest test_bank.py", (1, 10), input=("test_bank.py", TEST)),
     "python": Row(f"{PYTHON} program.py", input=("program.py", PROGRAM)),
 }  # fmt: skip
@@ -66,7 +67,7 @@ def measure(row: Row, size: int | str, folder: Path) -> str:
     if not folder.exists():
         folder.mkdir()
         if row.before:
-            subprocess.run(shlex.split(row.before.format(size=size)), cwd=folder, capture_output=True, check=False)
+            subprocess.run(["sh", "-c", row.before.format(size=size)], cwd=folder, capture_output=True, check=False)
     if name:
         (folder / name).write_text(text.format(size=size))
     command = shlex.split(row.command.format(size=size))
