@@ -48,7 +48,7 @@ def check_rules(batches: Iterable[Batch], trace: RequestTrace | None) -> RuleRes
             f"The record was checked in {len(earlier) + 1} parts, so a breach that spans two may be missed."
         )
     if not trace:
-        results.gaps.append("Without a trace of requests, the rules on reads leave cases undecided.")
+        results.gaps.append("Without a trace of requests, read-index and commit-above-reads leave cases undecided.")
     return results
 
 
