@@ -103,11 +103,11 @@ def test_clean_removes_the_clusters_of_killed_jobs_but_not_those_of_running_ones
     assert not shell.clusters()
 
 
-def test_a_single_job_starts_its_next_cluster_early_but_tests_one_at_a_time(shell):
+def test_a_single_job_starts_its_next_round_before_one_has_ended(shell):
     alone = ("set", "--cluster", "docker", "--jobs", "1", "--kv", "1", *SMALLEST)
-    search = shell.start("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images)
-    wait_until(lambda: len(list(shell.folder.glob("runs/explore/2*/round*"))) == 2, search)
-    out, err = search.communicate()
-    assert search.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), out + err
-    assert err.index("round 2, 10 s") < err.index("round 1: ") < err.index("round 2: ")
+    done = shell.run("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images, limit_s=900)
+    assert done.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), done.stdout + done.stderr
+    assert done.stderr.index("round 2, 10 s") < done.stderr.index("round 1: "), done.stderr
+    rounds = read_tally(shell.folder / "runs/explore/latest", RoundsTally).rounds
+    assert [bool(each.testing_s) for each in rounds] == [True, True]
     assert not shell.clusters()
