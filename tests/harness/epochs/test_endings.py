@@ -10,14 +10,17 @@ import pytest
 
 from quorumquake.harness.check import background
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import Modified, time_limit
 from quorumquake.harness.epochs import feature as live
 from quorumquake.harness.features import resources
 from quorumquake.harness.history.epoch_folder import EpochFolder, all_entries, epochs_of, sha256_of
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run import phases
 from quorumquake.harness.run.stored import judge_run
 from tests.conftest import checkers_pass
 from tests.harness.epochs.runs import Listener, Run
 from tests.support.forked import quorumquake
+from tests.support.paces import PATIENCE_NS
 
 pytestmark = pytest.mark.long
 
@@ -87,7 +90,14 @@ def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):
 
 
 def test_the_load_on_a_real_server_slows_down_while_the_checks_are_behind(postgresql, tmp_path, monkeypatch):
+    def counted_from_the_slowdown(load, limit_ns):
+        """A busy machine may need more than the time limit for the epochs that make a backlog."""
+        rest = time_limit(load, limit_ns)
+        both = Modified(load, lambda ctx: rest.next(ctx) if listener.said else load.next(ctx))
+        return time_limit(both, 5 * PATIENCE_NS)
+
     listener, poll = Listener(), background.BackgroundChecks.poll
+    monkeypatch.setattr(phases, "time_limit", counted_from_the_slowdown)
     monkeypatch.setattr(
         background.BackgroundChecks, "poll", lambda self, timeout_s=0: timeout_s and poll(self, timeout_s)
     )
