@@ -23,8 +23,8 @@ class Transactions:
 
     Attributes:
         prewrites: the first entry that prewrote a key, by the key and the start_ts.
-        doubtful_prewrites: those that may only rewrite a lock whose prewrite the record lacks.
         commits: likewise the first commit record, with its entry.
+        doubtful_prewrites: the prewrites that may only rewrite a lock whose first entry the record lacks.
         timed_by_stores: the start_ts of the transactions with an async or one-phase commit.
     """
 
