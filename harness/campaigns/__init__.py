@@ -6,7 +6,7 @@ Start at ``loop.py``, which gives trials to workers, and handles the limits, the
 - ``batch.py`` is the source for a fixed list of trials: ``--seeds``, ``gate``, ``guarantees`` and ``past-bugs``.
 - ``workers.py`` provides local processes (``processes.py``) or the workers of dask.
 - ``job_plan.py`` and ``jobs.py`` divide one Docker engine into slots (``harness/system/slot.py``) for ``--jobs``.
-- ``overlap.py`` lets a single job start its next cluster early (``harness/core/handover.py``).
+- ``overlap.py`` lets a single job start its next cluster while a trial is checked.
 - ``tally.py`` has the saved state of a search, which ``--resume`` reads.
 
 ``harness/core/finding.py`` defines a finding, and ``harness/check/findings.py`` derives the findings of a run.

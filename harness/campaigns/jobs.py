@@ -29,7 +29,7 @@ def plan_machines(
             plan = plan_jobs(machine.result(future), demand, asked, min(most, machine.most_jobs))
         except EnvironmentFailure as failure:  # the rounds will show whether the machine works at all
             plan = JobPlan((), f"1 job at a time, because the engine cannot be measured: {failure}")
-        if machine.address:  # its trials do not overlap, because a handover needs this machine's files
+        if machine.address:  # its trials do not overlap, because that needs this machine's files
             threads = "; the worker has no more threads" if (len(plan.slots) or 1) == machine.most_jobs else ""
             plan = JobPlan(plan.slots, f"{machine.address}: {plan.sentence}{threads}")
         plans[machine] = plan
@@ -59,12 +59,12 @@ def show_plans(plans: Mapping[Worker, JobPlan], output_format: str) -> ExitCode:
     return ExitCode.VALID
 
 
-def side_by_side(plans: Mapping[Worker, JobPlan]) -> list[Worker]:
-    """Print the plans, and return a worker for each job."""
+def side_by_side(plans: Mapping[Worker, JobPlan], *, overlap: bool = False) -> list[Worker]:
+    """Print the plans, and return a worker for each job. With ``overlap``, a trial may start before a verdict."""
     workers: list[Worker] = []
     for machine, plan in plans.items():
         say(plan.sentence)
-        single = OverlappingWorker(machine, plan.overlapping) if plan.overlapping else machine
+        single = OverlappingWorker(machine, plan.overlapping) if overlap and plan.overlapping else machine
         workers += [SlotWorker(machine, slot) for slot in plan.slots] or [single]
     return workers
 

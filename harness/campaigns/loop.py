@@ -134,8 +134,6 @@ class _Loop[R]:
                     self._collect(place)
                 if self._source.in_order and self._is_over():
                     break  # which of the later trials have ended is a matter of timing
-                if self._is_found() and self._has_only_early_trial():
-                    break
                 if time.monotonic() >= self._save_at:
                     self._save()
         finally:
@@ -160,15 +158,9 @@ class _Loop[R]:
                 self._save_soon()
         return bool(self._running)
 
-    def _is_found(self) -> bool:
-        return self._limits.until_found and self._counted[Counted.FOUND] > 0
-
-    def _has_only_early_trial(self) -> bool:
-        """Return whether nothing runs but a trial that began while the one before it ended. It has hardly tested."""
-        return all(worker.overlaps and place == self._drawn - 1 for place, (worker, _) in self._running.items())
-
     def _is_over(self) -> bool:
-        return self._is_found() or self._was_stopped or self._must_stop()
+        is_found = self._limits.until_found and self._counted[Counted.FOUND] > 0
+        return is_found or self._was_stopped or self._must_stop()
 
     def _wants_trial(self) -> bool:
         is_late = self._drawn > 0 and self._drawn % self._source.batch == 0 and time.monotonic() >= self._deadline

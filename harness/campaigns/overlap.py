@@ -1,51 +1,42 @@
-"""A single job that starts the cluster of its next trial during the last reads, the probes and the check of a trial."""
+"""A single job that starts the cluster of its next trial while a trial is checked, reported and removed.
 
-import os
+It starts nothing earlier. The probes for stalls have deadlines, so they need the machine to themselves.
+"""
+
+import secrets
 import tempfile
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future
-from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from quorumquake.harness.campaigns.workers import Worker
-from quorumquake.harness.core.handover import Handover, with_handover
 from quorumquake.harness.system.slot import InSlot, Slot
-
-
-class _Task(NamedTuple):
-    slot: Slot
-    handover: Handover
-    future: Future[Any]
 
 
 class OverlappingWorker(Worker):
     """Carries out tasks on this machine in two slots. Both have all cores, and each has its own network."""
 
-    overlaps = True
-
     def __init__(self, machine: Worker, slots: Sequence[Slot]) -> None:
         super().__init__(Executor(), len(slots))
         self._machine = machine
-        self._slots = slots
-        self._tasks: list[_Task] = []
+        folder = Path(tempfile.gettempdir())
+        self._slots = [slot._replace(testing=folder / f"quorumquake-testing-{secrets.token_hex()}") for slot in slots]
+        self._futures: dict[Slot, Future[Any]] = {}  # of the last task in each slot
 
     def has_room(self, running: int) -> bool:
-        """Return whether a slot is free, and no task is still under load."""
-        return super().has_room(running) and not any(task.handover.is_loading for task in self._tasks)
+        """Return whether a slot is free, and no task is still testing."""
+        return super().has_room(running) and not any(slot.is_testing for slot in self._slots)
 
     def submit[R](self, task: Callable[[], R]) -> Future[R]:
         """Begin a task in a free slot."""
-        others = [other for other in self._tasks if not other.future.done()]
-        slot = next(slot for slot in self._slots if all(other.slot != slot for other in others))
-        handover = Handover(_new_file(), _new_file(), before=others[0].handover.testing if others else None)
-        future = self._machine.submit(InSlot(slot, partial(with_handover, handover, task)))
-        future.add_done_callback(lambda _: handover.end_test())  # its process may have been killed
-        self._tasks = [*others, _Task(slot, handover, future)]
+        slot = next(slot for slot in self._slots if slot not in self._futures or self._futures[slot].done())
+        slot.begin_test()
+
+        def clean_up(future: Future[R]) -> None:
+            if future.cancelled() or future.exception():  # its process was killed, or never got the task
+                slot.end_test()
+
+        future = self._futures[slot] = self._machine.submit(InSlot(slot, task))
+        future.add_done_callback(clean_up)
         return future
-
-
-def _new_file() -> Path:
-    descriptor, name = tempfile.mkstemp(prefix="quorumquake-handover-")
-    os.close(descriptor)
-    return Path(name)

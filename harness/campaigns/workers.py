@@ -38,12 +38,10 @@ class Worker:
         capacity: how many tasks the worker runs at a time.
         address: the address of a dask worker; empty for this machine.
         most_jobs: the largest number of slots that the worker can have.
-        overlaps: whether its second task is only the next one of a single job, which has begun early.
     """
 
     address = ""
     most_jobs: float = math.inf
-    overlaps = False
 
     def __init__(self, executor: Executor, capacity: int = 1) -> None:
         self._executor = executor

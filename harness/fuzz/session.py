@@ -30,7 +30,6 @@ from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
@@ -148,7 +147,6 @@ class FuzzSession:
             await self._watched.start(self._say_progress)
             record_settings(self.cluster, self._result)
             await self._choose_steps(program)
-            await current_handover().wait()
             if not self._tally.drawn:  # only now is it certain that a new folder stays
                 make_latest_beside(self._folder)
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:

@@ -21,7 +21,6 @@ from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
-from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
@@ -39,6 +38,7 @@ from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.run.tasks import during_run, unless_stopped, warn_of_lost_errors
 from quorumquake.harness.system.signals import StopRequest
+from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
@@ -145,7 +145,7 @@ class LiveRun:
                 should_stop=partial(self._should_stop, clock),
                 observe=self._watcher.observe,
             )
-        current_handover().end_test()
+        current_slot().end_test()
         self.interrupted = outcome.interrupted and not run.is_stopping(StopMode.ENOUGH) and not self._alarm
 
     async def release(self) -> None:
@@ -258,7 +258,6 @@ class LiveRun:
                 await self._hosts.occupy(splits, step)
         step("writing the initial values")
         await pool.call("setup")
-        await current_handover().wait()
 
     def _access(self) -> Access:
         return replace(Access.of(self._spec), names=facilities_of(self._cluster).names)

@@ -21,7 +21,6 @@ from quorumquake.harness.core.generators import (
     time_limit,
     written,
 )
-from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.core.interfaces import Generator, Inspects, ReadsBack
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.time import SECOND
@@ -57,12 +56,7 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
         main = any_of(main, time_limit(faults, limit_ns + nemesis.overtime_ns))
     healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
     final = phases(*_final_phases(run))
-
-    def after_load() -> Generator:
-        current_handover().end_load()
-        return final
-
-    return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(after_load))))
+    return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))
 
 
 def _until_rested(load: Generator, faults: ScheduleGenerator) -> Generator:

@@ -27,6 +27,7 @@ class Slot(NamedTuple):
         asked_subnet: the value of ``--subnet``.
         subnet: the subnet that replaces it.
         disk: a folder on the disk that all jobs share; empty if that is on another machine.
+        testing: a file that exists until the trial has only its check left, if the next trial waits for that.
     """
 
     jobs: int = 1
@@ -37,6 +38,22 @@ class Slot(NamedTuple):
     asked_subnet: str = ""
     subnet: str = ""
     disk: str = ""
+    testing: Path | None = None
+
+    @property
+    def is_testing(self) -> bool:
+        """Whether the next trial must wait. Any process of this machine may ask."""
+        return self.testing is not None and self.testing.exists()
+
+    def begin_test(self) -> None:
+        """Let the next trial wait."""
+        if self.testing:
+            self.testing.touch(exist_ok=False)
+
+    def end_test(self) -> None:
+        """Let the next trial start."""
+        if self.testing:
+            self.testing.unlink(missing_ok=True)
 
     def own_subnet(self, asked: str) -> str:
         """Return the part of ``subnet`` that corresponds to ``asked``, which is ``asked_subnet`` or a half of it."""
@@ -68,4 +85,7 @@ class InSlot[R]:
             for thread in Path("/proc/self/task").iterdir():  # Linux keeps an affinity for each thread
                 with contextlib.suppress(ProcessLookupError):
                     os.sched_setaffinity(int(thread.name), self.slot.cores)
-        return self.task()
+        try:
+            return self.task()
+        finally:
+            self.slot.end_test()

@@ -98,7 +98,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         usable, common = survey(machines, sample, tally.diff)
         spec = round_spec(sample)
         demand = Demand.of_round(spec, in_lockstep=bool(tally.lockstep))
-        jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials))
+        jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials), overlap=not limits.until_found)
         tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
         tally.themes = dict(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)

@@ -8,19 +8,15 @@ import tempfile
 import time
 import traceback
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
 from quorumquake.cluster.tikv_in_docker.coverage import counting
-from quorumquake.harness.core.handover import current_handover
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.explore.rounds.states import recorded_states
 from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.history.run_folder import RunFolder
-
-_LATE_S: Final = 30  # how much the wait for the round before may delay the end of the search
 
 
 class RoundResult(msgspec.Struct, frozen=True):
@@ -38,8 +34,6 @@ def run_round(order: RoundOrder) -> RoundResult:
         KeyboardInterrupt: the round was stopped before its first operation.
     """
     began = time.monotonic()
-    handover = current_handover()
-    handover.give_up_at = began + max(order.left_s - order.length_s, 0) + _LATE_S
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
         with counting(order.changed_code) as counts:
             try:
@@ -51,7 +45,7 @@ def run_round(order: RoundOrder) -> RoundResult:
         if folder:
             _add_recorded_states(ended, folder)
         ended.overhead_s = time.monotonic() - began - ended.testing_s
-        if not ended.findings or folder is None or handover.gave_up:
+        if not ended.findings or folder is None:
             return RoundResult(ended)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
         return RoundResult(ended, f"{folder.name.partition('-')[0]}-round{order.number}", archive.read_bytes())

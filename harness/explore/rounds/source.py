@@ -171,7 +171,7 @@ class Rounds(Source[RoundResult]):
         states = count(len(new_states(self._tally.rounds)[-1]), "new state")
         faults = count(sum(ended.faults.values()), "verified fault")
         say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {states}")
-        if ended.crowding and ended.code != ExitCode.VALID:  # the start of the next round may count as crowding
+        if ended.crowding:
             say(f"  the machine was crowded: {ended.crowding}")
         for finding in ended.findings:
             say(f"  {finding.name}: {printable(finding.summary)}")

@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import time
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -103,11 +104,17 @@ def test_clean_removes_the_clusters_of_killed_jobs_but_not_those_of_running_ones
     assert not shell.clusters()
 
 
-def test_a_single_job_starts_its_next_round_before_one_has_ended(shell):
+def test_a_single_job_that_overlaps_its_rounds_gives_them_the_halves_of_its_subnet(shell):
     alone = ("set", "--cluster", "docker", "--jobs", "1", "--kv", "1", *SMALLEST)
-    done = shell.run("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images, limit_s=900)
-    assert done.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), done.stdout + done.stderr
-    assert done.stderr.index("round 2, 10 s") < done.stderr.index("round 1: "), done.stderr
+    search = shell.start("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images)
+    seen = set()
+    while search.poll() is None:
+        seen |= {subnet for name, subnet in subnets().items() if subnet and name in shell.clusters()}
+        time.sleep(1)
+    out, err = search.communicate()
+    assert search.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), out + err
+    assert seen
+    assert seen <= set(map(str, IPv4Network(SUBNET).subnets()))
     rounds = read_tally(shell.folder / "runs/explore/latest", RoundsTally).rounds
     assert [bool(each.testing_s) for each in rounds] == [True, True]
     assert not shell.clusters()
