@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 import pytest
 
@@ -176,12 +177,12 @@ class Unwatchable(SimCluster):
     """A simulated cluster that passes for a real one, and whose exits cannot be found any more."""
 
     deterministic = False
-    looks = 0
+    looked_at = None  # by the wall clock, since the start of the run
 
-    async def find_exits(self, _origin_ns):
-        self.looks += 1
-        if self.looks > 1:
+    async def find_exits(self, origin_ns):
+        if self.looked_at is not None:
             raise KeyError("id")
+        self.looked_at = time.time_ns() - origin_ns
         return []
 
 
@@ -193,6 +194,10 @@ def test_a_run_whose_servers_could_not_be_watched_is_unknown(tmp_path):
     assert (done.code, done.results.valid, done.failure) == (ExitCode.UNKNOWN, "unknown", "")
     assert [verdict.checker for verdict in done.results.verdicts if verdict.valid != True] == ["servers"]  # noqa: E712
     text = " ".join(run_text(done.results, overview(done.history)).split())
-    assert "the harness could not watch the servers after 0.0 s: it may have missed a crash" in text
+    [gap] = read_exits(done.folder.exits)
+    assert 0 < gap.time <= plan.cluster.looked_at
+    assert (
+        f"the harness could not watch the servers after {gap.time / SECOND:.1f} s: it may have missed a crash" in text
+    )
     assert "internal error: KeyError: 'id'" in text
     assert judge_run(done.folder)[0].valid == "unknown"  # also later
