@@ -109,7 +109,8 @@ def test_a_single_job_that_overlaps_its_rounds_gives_them_the_halves_of_its_subn
     search = shell.start("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images)
     seen = set()
     while search.poll() is None:
-        seen |= {subnet for name, subnet in subnets().items() if subnet and name in shell.clusters()}
+        found = subnets()
+        seen |= {found[name] for name in shell.clusters() if found.get(name)}
         time.sleep(1)
     out, err = search.communicate()
     assert search.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), out + err
