@@ -21,7 +21,7 @@ def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
     )  # fmt: skip
     assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
     text = " ".join(done.stdout.split())
-    place = re.search(r"Its operations stretch over steps? .* of the upgrade\.|It appeared (between|after) .*\.", text)
+    place = re.search(r"(Its operations stretch over steps?|It appeared (between|after)) [^.]*the upgrade[^.]*\.", text)
     assert place, text
     assert re.search(r" pd1 +\S+ s .* verified kv1 +\S+ s .* verified", text)
     assert place[0] in " ".join(shell.newest().report.read_text().split())
