@@ -131,7 +131,9 @@ def anomaly_words(anomaly: Anomaly, results: Results) -> str:
     if not over:
         return "It appeared before the upgrade."
     if following > len(names):
-        return "It appeared after the upgrade."
+        if any(verdict.checker == UPGRADE and verdict.valid is True for verdict in results.verdicts):
+            return "It appeared after the upgrade."
+        return f"It appeared after step {names[-1]} of the upgrade, which did not finish."
     return f"It appeared between steps {names[over - 1]} and {names[over]} of the upgrade."
 
 

@@ -19,7 +19,7 @@ from quorumquake.reports.compare.upgrade_costs import costs_of
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import overview
-from quorumquake.reports.upgrade.words import upgrade_lines, upgrade_section
+from quorumquake.reports.upgrade.words import anomaly_words, upgrade_lines, upgrade_section
 from tests.reports import made
 
 STEPS = {"pd1": (8, 11), "kv1": (15, 20), "kv2": (26, 30)}  # the first takes over at once, the second one blocks all
@@ -123,6 +123,14 @@ def test_an_anomaly_is_placed_between_the_steps(begin: int, end: int, words: str
     assert words in plain(made.page(results, history))
     (found,) = json.loads(results_json(results))["anomalies"]
     assert (found["after_step"], found["before_step"]) == (after, before)
+
+
+def test_an_anomaly_after_the_last_step_of_a_stopped_upgrade_is_not_after_the_upgrade():
+    bank = made.Bank()
+    upgrade(bank, 1, "pd1", STEPS["pd1"])
+    anomaly = Anomaly("wrong-total", [0], "The total is wrong.", start_ns=12 * SECOND, end_ns=14 * SECOND)
+    results = judged(History.from_ops(bank.ops(), BANK_ENCODER), anomaly)
+    assert anomaly_words(anomaly, results) == "It appeared after step 1 (pd1) of the upgrade, which did not finish."
 
 
 @pytest.mark.long
