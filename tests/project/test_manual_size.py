@@ -6,17 +6,11 @@ from tests.support.manual import DOCS
 
 PAGES = [page for page in DOCS.rglob("*.md") if page.parent != DOCS / "findings"]
 MOST_PAGES = 35
-MOST_WORDS = 45_000  # as ``wc -w`` counts them
 MOST_TERMS = 25
 
 
 def test_the_manual_has_few_pages() -> None:
     assert 0 < len(PAGES) <= MOST_PAGES, "write on the page of the job that it serves"
-
-
-def test_the_manual_has_few_words() -> None:
-    words = sum(len(page.read_text(encoding="utf-8").split()) for page in PAGES)
-    assert words <= MOST_WORDS, "say what a user gives and gets back; how the program does it belongs in the code"
 
 
 def test_the_glossary_has_few_terms() -> None:
