@@ -104,7 +104,8 @@ def _one_worker(monkeypatch):
 
     A command in a new interpreter still has a worker for each core, as in test_interruptions.py.
     """
-    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+    for module in ("campaigns.processes", "workers.pool"):
+        monkeypatch.setattr(f"quorumquake.harness.{module}.usable_cores", lambda: 1)
 
 
 @pytest.fixture(autouse=True)

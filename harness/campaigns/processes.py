@@ -27,6 +27,7 @@ from typing import Any, Final
 from quorumquake.harness.system.children import Child, Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
 from quorumquake.harness.system.slot import InSlot, Slot
+from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.reports.terminal.console import say
 
 _PATIENCE_S: Final = 7.0
@@ -86,7 +87,7 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S, jobs: int = 1
         jobs: how many real runs the executor runs at a time. With several, each task must be ``InSlot``.
     """
     _watch_signals(_LIMIT_S if simulated else 0)
-    workers = (os.cpu_count() or 1) if simulated else jobs
+    workers = usable_cores() if simulated else jobs
     with _ProcessExecutor(workers, patience_s if simulated else math.inf) as executor:
         yield executor
     if _announcing.acquire(timeout=_PATIENCE_S):  # wait until the message "stopping" is printed

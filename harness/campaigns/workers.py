@@ -3,7 +3,6 @@
 import contextlib
 import logging
 import math
-import os
 import secrets
 import socket
 import threading
@@ -17,9 +16,10 @@ from quorumquake.harness.config.option_types import MOST_JOBS
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.harness.system.slot import InSlot, Slot
+from quorumquake.harness.system.tuning import usable_cores
 
 TICK_S: Final = 0.2
-MANY: Final = max(50, 2 * (os.cpu_count() or 1))  # tasks for an executor that decides itself how many run at a time
+MANY: Final = max(50, 2 * usable_cores())  # tasks for an executor that decides itself how many run at a time
 _ANSWER_S: Final = 10
 _CHECK_EVERY_S: Final = 2.0  # whether a worker still exists
 _FIRST_WORKER_S: Final = 30  # workers that start together with their scheduler need a moment

@@ -55,5 +55,5 @@ def batch_scheduling() -> Iterator[None]:
 
 
 def usable_cores() -> int:
-    """Return the number of cores on which this process may run."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    """Return the number of cores on which this process may run, which ``taskset`` can limit."""
+    return os.process_cpu_count() or 1

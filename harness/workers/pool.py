@@ -28,6 +28,7 @@ from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
 from quorumquake.harness.feature import Feature, names_of
 from quorumquake.harness.system.aio import all_of, shield, until_true
 from quorumquake.harness.system.slot import current_slot
+from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.harness.workers.connection import (
     CLIENT_KILLED,
     HUNG,
@@ -63,7 +64,9 @@ def client_processes(client: str, concurrency: int) -> int:
     takes time from a cluster on the same machine: there is one for two processors at most.
     """
     most = -(-concurrency // PER_WORKER)
-    return most if client == DEFAULT else min(most, max(1, (os.cpu_count() or 1) // current_slot().jobs // 2))
+    slot = current_slot()
+    sharing = 1 if slot.is_local and slot.cores else slot.jobs  # with cores of its own, a job can use no others
+    return most if client == DEFAULT else min(most, max(1, usable_cores() // sharing // 2))
 
 
 class WorkerPool:

@@ -11,7 +11,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from quorumquake.harness.campaigns import processes
 from quorumquake.harness.cli import main
+from quorumquake.harness.workers import pool
 
 _SERVER = multiprocessing.get_context("forkserver")
 _SERVER.set_forkserver_preload(
@@ -61,7 +63,7 @@ def _run(words, cwd, environment, prepare, *streams):
     for number, path in enumerate(streams, 1):
         with path.open("wb") as file:
             os.dup2(file.fileno(), number)
-    os.cpu_count = lambda: 1  # as in tests/conftest.py
+    processes.usable_cores = pool.usable_cores = lambda: 1  # as in tests/conftest.py
     if prepare:
         prepare()
     sys.argv = ["quorumquake", *words]

@@ -4,7 +4,6 @@ Quotas stay, because they take no memory, and a smaller one would refuse request
 """
 
 import copy
-import os
 import re
 from typing import Any, Final, NamedTuple
 
@@ -13,6 +12,7 @@ from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.slot import current_slot
+from quorumquake.harness.system.tuning import usable_cores
 
 FEWEST_THREADS: Final = 2  # with one, a pool has none of the races between its threads
 PARTITIONED: Final = ("partitioned-raft-kv", "raft-kv2")  # the two names of one ``storage.engine``
@@ -55,8 +55,7 @@ class Machine(NamedTuple):
     def this() -> Machine:
         """Return the machine of the harness, or the part of it that this job has."""
         room = Memory().shared(with_swap=False)
-        cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-        return Machine(cores or 1, room.total // current_slot().jobs if room else 0)
+        return Machine(usable_cores(), room.total // current_slot().jobs if room else 0)
 
 
 class Share(NamedTuple):

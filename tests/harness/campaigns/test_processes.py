@@ -90,7 +90,7 @@ def double(number):
 
 @pytest.mark.long
 def test_a_worker_that_is_killed_costs_only_its_own_task(monkeypatch):
-    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    monkeypatch.setattr("quorumquake.harness.campaigns.processes.usable_cores", lambda: 2)
     with processes(simulated=True) as executor:
         futures = [executor.submit(double, number) for number in range(9)]
         found = [future.exception() or future.result() for future in futures]
