@@ -10,7 +10,7 @@ import pytest
 from docker.transport.unixconn import UnixHTTPConnection
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.clusters import without_engine
@@ -95,7 +95,7 @@ def _own_garbage(request):
 def _client_library(request, monkeypatch):
     """A test without servers only plans runs on real clusters, so it needs no client library on this machine."""
     if not request.node.get_closest_marker("servers"):
-        monkeypatch.setattr("quorumquake.harness.run.asked.choose_library", lambda: LibraryChoice(CLIENT_GO))
+        monkeypatch.setattr("quorumquake.harness.run.asked.default_library", lambda: CLIENT_GO)
 
 
 @pytest.fixture(autouse=True)

@@ -310,7 +310,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
     changes = {RUN[name].field: typed[name] for name in (*TRACES, *CERTIFICATES, *HOSTS, *KUBERNETES) if name in typed}
     if not CLIENT.keys().isdisjoint(typed):
         chosen = with_typed({}, typed)
-        changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()}, client_reason="")
+        changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()})
     changes["out"] = typed.get("out", str(folder.path.parent.parent))
     changes["shipped"] = None  # today's findings count, as does today's date
     changes["only_reports"] = False

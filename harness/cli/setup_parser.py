@@ -1,4 +1,4 @@
-"""Parses the commands that prepare for tests: ``new``, ``doctor`` and ``hosts``."""
+"""Parses the commands that prepare for tests: ``new``, ``doctor``, ``build-client`` and ``hosts``."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -101,6 +101,17 @@ def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
     return load("cli.doctor.command").doctor(
         with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file)
     )
+
+
+@click.command("build-client", cls=Command)
+@takes({"client": replace(RUN["client"], help="The library to prepare. [default: client-go]")}, OUTPUT)
+def build_client(typed: dict[str, Any]) -> ExitCode:
+    """Build the client library, and print where it lies.
+
+    It needs neither Docker nor a cluster, and builds nothing if the cache or the installed wheel has the library.
+    Otherwise the first run on a real cluster builds it.
+    """
+    return load("cli.build_client").build_client(typed.get("client", "client-go"), typed.get("format", "text"))
 
 
 @click.command(cls=Command)

@@ -166,6 +166,7 @@ SHORT_HELP: Final = {
         ("doctor --version v8.5.8", "doctor --cluster pd://HOST:2379", "doctor --hosts hosts.toml"),
         ("--version", "--cluster", "--hosts", "--format"),
     ),
+    "build-client": ShortHelp(("build-client", "build-client --client client-rust"), ("--client", "--format")),
     "list": ShortHelp(("list workloads", "list faults", "list runs"), ("--out", "--format")),
     "new": ShortHelp(("new workload ticket-sales", "new scenario store-dies", "new examples")),
     "new scenario": ShortHelp(("new scenario store-dies",)),

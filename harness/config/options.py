@@ -185,7 +185,7 @@ class RunOptions:
     client: str = cluster_option(
         None,
         choice("tikv-client", "client-go", "client-rust"),
-        "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
+        "Client library for a real cluster. [default: client-go]",
         needs=REAL,
         off="tikv-client",
     )
@@ -464,7 +464,6 @@ class RunSpec(RunOptions):
         accepted: the entries that the file of ``known`` had when the run was planned.
         shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
             its fix then. None: those of this version of quorumquake.
-        client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
@@ -478,7 +477,6 @@ class RunSpec(RunOptions):
     added: tuple[str, ...] = ()
     accepted: tuple[KnownAnomaly, ...] = ()
     shipped: dict[str, tuple[str, ...]] | None = None
-    client_reason: str = ""
     server: str = ""
     needs_overlap: bool = False
     added_locks: bool = False

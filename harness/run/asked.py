@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice, choose_library
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO, default_library
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import ClusterChoice, parse_cluster
 from quorumquake.harness.config.option_types import AUTO
@@ -32,7 +32,6 @@ class AskedRun(NamedTuple):
         given_to_workload: the names of the workload's options that the user has set.
         has_auto_rate: whether the harness must choose the rate; ``options.rate`` is then 0.
         accepted: the entries in the file of ``--known``.
-        client_reason: why the default client library is tikv-client; empty if it is not.
     """
 
     options: RunOptions
@@ -40,7 +39,6 @@ class AskedRun(NamedTuple):
     given_to_workload: frozenset[str]
     has_auto_rate: bool
     accepted: tuple[KnownAnomaly, ...]
-    client_reason: str
 
     @property
     def may_extend(self) -> bool:
@@ -64,11 +62,10 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
     fields = fields_of_run(typed, file)
     cluster = parse_cluster(fields["cluster"])
     nemeses = _nemesis_names(fields, cluster)
-    library = _client_library(fields, cluster)
     has_auto_rate = fields["rate"] == AUTO
     resolved = {
         "nemesis": nemeses,
-        "client": library.name,
+        "client": _client_library(fields, cluster),
         "rate": 0 if has_auto_rate else fields["rate"],
         "workload_options": workload_options(workload, fields["workload_options"]),
     }
@@ -82,7 +79,6 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
         given_to_workload=frozenset(fields["workload_options"]),
         has_auto_rate=has_auto_rate,
         accepted=read_known(Path(fields["known"])) if fields["known"] else (),
-        client_reason=library.reason,
     )
 
 
@@ -101,12 +97,12 @@ def _nemesis_names(fields: Mapping[str, Any], cluster: ClusterChoice) -> tuple[s
     return (ALL,) if cluster.owned else ()
 
 
-def _client_library(fields: Mapping[str, Any], cluster: ClusterChoice) -> LibraryChoice:
-    """Return the library that ``--client`` names, or the default for this cluster and machine."""
+def _client_library(fields: Mapping[str, Any], cluster: ClusterChoice) -> str:
+    """Return the library that ``--client`` names, or the default for this cluster."""
     if fields["client"] is not None:
-        return LibraryChoice(fields["client"])
+        return fields["client"]
     if fields["driver"] or fields["client_source"]:
-        return LibraryChoice("")
+        return ""
     if cluster.in_kubernetes:
-        return LibraryChoice(CLIENT_GO)  # the image has it
-    return LibraryChoice(RUN["client"].off) if fields["target"] else choose_library()
+        return CLIENT_GO  # the image has it
+    return RUN["client"].off if fields["target"] else default_library()

@@ -180,8 +180,7 @@ def used_client(spec: RunSpec) -> str:
     """Return a phrase that names the client library or the server, such as `` with client-go 2.0.8``; or empty."""
     if not spec.uses_library:
         return system_of(spec).describe(spec)
-    reason = f" ({spec.client_reason})" if spec.client_reason else ""
-    return f" with {describe_library(spec.used_library)}{reason}"
+    return f" with {describe_library(spec.used_library)}"
 
 
 def unused_modes(spec: RunSpec) -> str:
@@ -270,7 +269,6 @@ def spec_of(
         **vars(options) | faults._asdict() | load._asdict() | length,
         extends=asked.may_extend,
         accepted=asked.accepted,
-        client_reason=asked.client_reason,
         has_auto_rate=asked.has_auto_rate,
     )
 

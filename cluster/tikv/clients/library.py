@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
@@ -24,9 +24,8 @@ from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.library_facts import ANYTHING, Library, LibraryFacts
 from quorumquake.harness.config.options import CLIENT
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.system.dry_run import is_dry_run, say_assumed
-from quorumquake.harness.system.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
 CLIENT_RUST: Final = "client-rust"
@@ -36,29 +35,15 @@ SIMULATED: Final[ContextVar[Callable[[], Store] | None]] = ContextVar("SIMULATED
 """In a service that runs in the simulation: opens a client of the simulated cluster."""
 
 
-class LibraryChoice(NamedTuple):
-    """A client library that the harness chose. If it is not client-go, ``reason`` says why."""
-
-    name: str
-    reason: str = ""
-
-
-@cache
-def choose_library() -> LibraryChoice:
-    """Return the library to use if the user names none: client-go if its program is there or can be built.
+def default_library() -> str:
+    """Return the library to use if the user names none. It is always client-go: with another, a run checks less.
 
     Raises:
-        EnvironmentFailure: neither library can be used.
+        EnvironmentFailure: client-go is not built, and no Go can build it. A dry run needs neither.
     """
-    if build.is_available():
-        return LibraryChoice(CLIENT_GO)
-    reason = f"client-go needs Go {build.needed_go()} or newer"
-    if install.is_available():
-        return LibraryChoice(DEFAULT, reason)
-    raise EnvironmentFailure(
-        f"there is no client library for a real cluster, and {reason}: {install_hint(extra='go')}, or install "
-        "the wheel of quorumquake for this platform, which contains client-go"
-    )
+    if not (build.is_built() or is_dry_run()):
+        build.find_go()
+    return CLIENT_GO
 
 
 class Driver(NamedTuple):
@@ -183,16 +168,15 @@ def require_access(library: Library, access: Access) -> None:
     access.ssl_context()
 
 
-def prepare_library(library: str, say: Callable[[str], object]) -> None:
-    """Build client-go or download tikv-client if it is needed, so that the first operation need not wait for it.
+def prepare_library(library: str, say: Callable[[str], object]) -> Path:
+    """Download tikv-client, or else build client-go, so that the first operation need not wait. Return its path.
 
     Raises:
         EnvironmentFailure: that fails.
     """
     if library == DEFAULT:
-        install.install_library(say)
-    else:
-        build.build_program(say)
+        return install.install_library(say)
+    return build.build_program(say)
 
 
 def abilities(library: Library) -> dict[str, Capability]:
@@ -236,7 +220,7 @@ def connect(
 
     Args:
         url: ``pd://HOST:PORT[,HOST:PORT...]``.
-        client: ``tikv-client``, ``client-go`` or ``client-rust``; None: client-go if it is there or can be built.
+        client: ``tikv-client``, ``client-go`` or ``client-rust``; None: client-go.
         cacert: the file of the CA, for TLS.
         cert: the file of the client's certificate.
         key: the file of its private key.
@@ -246,7 +230,7 @@ def connect(
 
     Raises:
         UsageError: the URL is malformed, a file is wrong, or the library lacks TLS or keyspaces.
-        EnvironmentFailure: the driver cannot be built, or there is no client library.
+        EnvironmentFailure: the client library or its driver cannot be built.
     """
     addresses = parse_pd_url(url)
     if simulated := SIMULATED.get():
@@ -258,4 +242,4 @@ def connect(
         found = find_driver(client or "", given.get("driver", ""), given.get("client-source", ""), lambda _: None)
         require_access(found.facts, access)
         return WatchedStores(found.command, addresses, None, access, None).open()
-    return store_opener(client or choose_library().name, addresses, access=access)()
+    return store_opener(client or default_library(), addresses, access=access)()
