@@ -154,7 +154,7 @@ def _with_seed(spec: RunSpec, seed: int, typed: dict[str, Any], file: dict[str, 
     """
     if spec.docker is None or is_scenario:
         return dataclasses.replace(spec, seed=seed)
-    return spec_of(spec.workload, typed | {"seed": seed}, file, may_choose_rate=True)
+    return spec_of(spec.workload, typed | {"seed": seed}, file, may_choose_rate=True, may_mix_commits=True)
 
 
 def _scenario_or_workload(
@@ -177,7 +177,7 @@ def _scenario_or_workload(
         out = {name: file[name] for name in OUT if name in file}
         return _read_aloud(scenario, out | _shared_with_scenario(scenario, typed, file) | typed)
     if workload is not None:
-        return Scenario(spec_of(workload, typed, file, may_choose_rate=True))
+        return Scenario(spec_of(workload, typed, file, may_choose_rate=True, may_mix_commits=True))
     raise UsageError("name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them")
 
 

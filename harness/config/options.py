@@ -249,7 +249,7 @@ class RunOptions:
     commit: str = load_option(
         "two-phase",
         choice("two-phase", "async", "one-phase", "pipelined", MIXED),
-        "How transactions commit; mixed leaves out pipelined.",
+        "How transactions commit; mixed leaves out pipelined. [default: two-phase; mixed for run and gate in Docker]",
         off="two-phase",
     )
     read_from: str = load_option(
@@ -468,6 +468,7 @@ class RunSpec(RunOptions):
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
+        added_commits: whether the harness chose ``mixed`` for ``commit``, so that the run requires none of its ways.
         only_reports: whether rules and leaks fail the run only on request, as in the runs of 0.6.0 and older.
     """
 
@@ -480,6 +481,7 @@ class RunSpec(RunOptions):
     server: str = ""
     needs_overlap: bool = False
     added_locks: bool = False
+    added_commits: bool = False
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
     only_reports: bool = False
@@ -510,6 +512,7 @@ class RunSpec(RunOptions):
         limit = RUN["time-limit"]
         omitted = {"out", "no-keep-data", "debug-info", *LABELS}
         omitted |= {limit.name} if self.drill else set()
+        omitted |= {"commit"} if self.added_commits and self.commit == MIXED else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
             names = tuple("deep" if name == "all" else name for name in names)

@@ -25,6 +25,7 @@ _NAMES: Final = (
     "epochs.feature:Epochs",
     "deep.feature:Deep",
     "deep.cold_keys:ColdKeys",
+    "features.added_commits:AddedCommits",
     "stalls.feature:Stalls",  # after the features that add to the final phase, so that no transaction is open
     "evidence.feature:MvccEvidence",  # before FeedWatch, which records the safe point that is left
     "backups.feature:Backups",  # likewise; its last restore follows Stalls, which resolves locks

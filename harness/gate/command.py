@@ -247,4 +247,7 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
         name = ", ".join(filter(None, (workload, nemesis, releases, f"seed {seed}")))
         # Limits were chosen for the faults of ``all``, and the faults that --deep adds slow operations down.
         is_open = gate.nemesis is UNNAMED_FAULTS and not gate.limits
-        yield name, spec_of(workload, {**options[workload], **own}, {}, nemesis_is_default=is_open)
+        yield (
+            name,
+            spec_of(workload, {**options[workload], **own}, {}, may_mix_commits=True, nemesis_is_default=is_open),
+        )

@@ -28,7 +28,7 @@ from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.command_options import ONLY_IN_LAB
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.option_types import AUTO
+from quorumquake.harness.config.option_types import AUTO, MIXED
 from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
@@ -36,6 +36,7 @@ from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import AddedFaults
+from quorumquake.harness.features.added_commits import can_mix_commits
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
@@ -185,7 +186,9 @@ def used_client(spec: RunSpec) -> str:
 
 def unused_modes(spec: RunSpec) -> str:
     """Return a hint that names the ways to commit and read that a run on TiKV did not use; empty if none is due."""
-    if not spec.uses_library or spec.operations is not None or features_of(spec).settings.counts_modes:
+    if not spec.uses_library or spec.operations is not None:
+        return ""
+    if features_of(spec).settings.counts_modes and not spec.added_commits:  # its results say what it has missed
         return ""
     modes = Modes.of(spec)
     asked: dict[str, int] = dict.fromkeys((*modes.commit, *modes.read_from), 1)
@@ -200,7 +203,7 @@ def unused_modes(spec: RunSpec) -> str:
 
 
 def make_spec(workload: str, workload_options: Mapping[str, Any] | None = None, **options: Any) -> RunSpec:
-    """Make the spec of a run. Options have the same defaults as on the command line.
+    """Make the spec of a run. Options have the defaults of the command line, but ``commit`` is never mixed unasked.
 
     Args:
         workload: the name of the workload.
@@ -229,6 +232,7 @@ def spec_of(
     file: Mapping[str, Any],
     *,
     may_choose_rate: bool = False,
+    may_mix_commits: bool = False,
     nemesis_is_default: bool = False,
 ) -> RunSpec:
     """Make the spec of a run from its options, and from what its cluster can do.
@@ -238,6 +242,7 @@ def spec_of(
         typed: the options of the command line.
         file: the options of the TOML file, which count where ``typed`` has none.
         may_choose_rate: whether ``--rate auto`` can be a default. Gates, scenarios and programs keep a fixed load.
+        may_mix_commits: whether ``--commit mixed`` can be a default. Only ``run WORKLOAD`` and gates have it.
         nemesis_is_default: the caller has set the option ``nemesis``, not the user, so features may still add faults.
 
     Raises:
@@ -252,6 +257,8 @@ def spec_of(
     asked = read_asked_run(workload, typed, defaults | file)
 
     options = asked.options
+    if added_commits := may_mix_commits and "commit" not in asked.given and can_mix_commits(options):
+        options = dataclasses.replace(options, commit=MIXED)
     added_nemeses: tuple[str, ...] = ()
     is_default = nemesis_is_default or "nemesis" not in asked.given
     if DEEP in options.nemesis or (ALL in options.nemesis and is_default):
@@ -270,6 +277,7 @@ def spec_of(
         extends=asked.may_extend,
         accepted=asked.accepted,
         has_auto_rate=asked.has_auto_rate,
+        added_commits=added_commits,
     )
 
 

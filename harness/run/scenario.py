@@ -70,9 +70,10 @@ _MODES: Final = {
     "read_from": choice(*get_args(ReadFrom)),
     "staleness_ms": whole_number(0),
 }
+_OPTIONAL_COMMITS: Final = "optional-commits"  # stands for ``RunSpec.added_commits``
 # The keys besides the options.
 _KEYS: Final = (
-    *("scenario", "recorded", "title", "scaled", "waits", "workload"),
+    *("scenario", "recorded", "title", "scaled", "waits", "workload", _OPTIONAL_COMMITS),
     *("rates", "operations", "faults", MAPPING),
 )
 _USUAL_WORKLOAD: Final = "payments"  # that of a drill
@@ -166,6 +167,7 @@ def scenario_text(scenario: Scenario) -> str:
                 lines += _content_lines(name, value)
             elif value is not None and value is not False and value not in ("", {}) and (value or name != "set"):
                 lines.append(f"{name} = {toml_value(time_text(value * SECOND) if option.type is DURATION else value)}")
+    lines += [f"{_OPTIONAL_COMMITS} = true  # a valid run may lack a way to commit"] if spec.added_commits else []
     if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
         lines.append(f"{MAPPING} = {toml_value(spec.mapping)}  # has the values that are {REMOVED} here")
     if rates := rate_tables(spec):
@@ -241,6 +243,8 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     spec = dataclasses.replace(
         spec,
         mapping=spec.mapping or str(content.get(MAPPING, "")),
+        added_commits=FLAG.read(content.get(_OPTIONAL_COMMITS, False), f"{where}{_OPTIONAL_COMMITS}")
+        and "commit" not in typed,
         faults=faults,
         keeps_times=keeps_times,
         ends_with_faults=is_open and keeps_times and operations is None,

@@ -148,7 +148,8 @@ class VariantScenarios:
             options["disks"] = True
         if StaleLease.kind not in variant.kinds:
             del options["lease-step"]
-        return spec_of(self._original.workload, options, {})
+        spec = spec_of(self._original.workload, options, {})
+        return dataclasses.replace(spec, added_commits=self._original.added_commits and spec.commit == MIXED)
 
 
 def _schedule_with(kinds: Collection[str], plan: Plan) -> Schedule:

@@ -1,0 +1,47 @@
+"""Lets a run in Docker commit as TiDB does, in two phases, asynchronously and in one phase, unless the user chooses."""
+
+from typing import Final
+
+from quorumquake.checkers.run.coverage import Coverage, modes_missed
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.core.text import either
+from quorumquake.harness.feature import CheckCase, Feature, Settings
+from quorumquake.harness.records.results import Results
+from quorumquake.workloads.parts.modes import MIXED_COMMITS
+from quorumquake.workloads.parts.registry import traits_of, workload_class
+
+_LIBRARY: Final = "client-go"
+_OUR_WORKLOADS: Final = "quorumquake.workloads."
+
+
+def can_mix_commits(options: RunOptions) -> bool:
+    """Return whether a run can mix the ways to commit without meeting a known bug of its client library.
+
+    A user's workload may insert a key and delete it in one transaction. With async commit, client-go can then report a
+    failure for a transaction that commits (tidb#69832). A drill compares times, so it keeps one way.
+    """
+    in_docker = options.cluster_choice.kind == "docker" and options.uses_library
+    if not in_docker or options.used_library != _LIBRARY or options.drill:
+        return False
+    workload = workload_class(options.workload)
+    return workload.__module__.startswith(_OUR_WORKLOADS) and traits_of(workload).has_transactions
+
+
+class AddedCommits(Feature):
+    """Makes the ways to commit optional if the harness has chosen them, and warns of those that never happened."""
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.optional_modes += MIXED_COMMITS
+        settings.counts_modes = True
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.added_commits and spec.commit == MIXED and not spec.deep  # a deep run does the same itself
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        used = results.details_of(Coverage.name).get("modes", {})
+        if case.is_whole and self.spec.operations is None and (missed := modes_missed(used, MIXED_COMMITS)):
+            results.warnings.append(f"this run had no {either(missed)}")
+        return results
