@@ -33,6 +33,7 @@ from quorumquake.reports.drill.comparison import comparison_text
 from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.words.run_facts import planted_bug, planted_words
 from quorumquake.reports.words.verdicts import tested_cluster
 
 OnEnd = Callable[[str, RunOutcome], None]
@@ -165,12 +166,12 @@ def tested_words(specs: Sequence[RunSpec]) -> str:
 
 
 def cluster_words(specs: Sequence[RunSpec]) -> str:
-    """Name the cluster of these runs, with its images if the harness starts it; empty if it is unknown."""
+    """Name the cluster of these runs, its images if the harness starts it, and a planted bug; empty if unknown."""
     words = tested_cluster(specs[0].cluster).removeprefix(" on ")
-    if not (docker := specs[0].docker):
-        return words
-    tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
-    return f"{words} ({docker.kv_image} and {docker.pd_image} at {tags})"
+    if docker := specs[0].docker:
+        tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
+        words += f" ({docker.kv_image} and {docker.pd_image} at {tags})"
+    return words and words + planted_words(planted_bug(spec.bug, spec.workload_options) for spec in specs)
 
 
 def publish(
@@ -216,16 +217,18 @@ def write_for_ci(
     limits: Sequence[LimitOutcome] = (),
     *,
     markdown_file: Path | None = None,
+    headline: str = "",
 ) -> ExitCode:
     """Write outcomes as JUnit XML and as Markdown if files are given, and as annotations in a job of GitHub Actions.
 
     ``tested`` names the cluster and its release. ``limits`` are those of a gate on its ordinary runs.
+    A search has its own ``headline``, because its outcomes are findings and not runs.
 
     Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
     """
     if junit_file is not None:
         code = try_writing(lambda: write_whole(junit_file, junit(outcomes, tested)), code)
     if markdown_file is not None:
-        text = f"{MARKDOWN_MARK}\n\n{markdown_summary(outcomes, tested, limits)}"
+        text = f"{MARKDOWN_MARK}\n\n{markdown_summary(outcomes, tested, limits, headline)}"
         code = try_writing(lambda: write_whole(markdown_file, text.encode()), code)
-    return try_writing(lambda: annotate_github(outcomes, tested, limits), code)
+    return try_writing(lambda: annotate_github(outcomes, tested, limits, headline), code)

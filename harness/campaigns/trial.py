@@ -33,7 +33,7 @@ from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.statistics.measures import measure, measure_lag, measure_writes
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.release_bugs import builds_of, named_bugs_line
-from quorumquake.reports.words.run_facts import run_facts
+from quorumquake.reports.words.run_facts import planted_bug, run_facts
 from quorumquake.reports.words.verdicts import first_finding, headline, incident_summary, incident_words, summary
 
 INTERRUPTED_OUTCOME: Final = RunOutcome(
@@ -115,6 +115,7 @@ class RunTrial(Trial):
             warnings=list(warnings_of(results)) or msgspec.UNSET,
             effort=Effort(seen.ok, seen.served_share, versions, named_bugs_line(builds_of(finished.folder))),
             crowding=results.crowding,
+            planted=planted_bug(self.spec.bug, self.spec.workload_options) or msgspec.UNSET,
         )
 
 

@@ -31,7 +31,7 @@ from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
 from quorumquake.reports.drill.result import DrillResult, Repeat
 from quorumquake.reports.drill.summary import summarise
 from quorumquake.reports.words.known import known_labels
-from quorumquake.reports.words.run_facts import merged_facts, run_facts
+from quorumquake.reports.words.run_facts import merged_facts, planted_bug, planted_words, run_facts
 from quorumquake.reports.words.verdicts import tested_cluster
 
 _AMOUNT: Final = re.compile(r"([0-9.]+[A-Za-z]{0,3}){1,3}")  # such as 1m30s or 8GiB; other texts may be secrets
@@ -76,10 +76,11 @@ def planned_result(specs: Sequence[RunSpec], page: Path, of_files: Mapping[str, 
     """
     spec = specs[0]
     releases = " to ".join(spec.releases) if spec.docker else ""
+    planted = planted_words([planted_bug(spec.bug, spec.workload_options)])
     return DrillResult(
         code=ExitCode.UNKNOWN,
         headline="",
-        tested=tested_cluster(spec.cluster).removeprefix(" on ") + (releases and f" ({releases})"),
+        tested=tested_cluster(spec.cluster).removeprefix(" on ") + (releases and f" ({releases})") + planted,
         is_simulated=spec.simulated,
         folder=str(page.parent),
         page=str(page),

@@ -79,7 +79,9 @@ def _add_rows_of_drills(suite: ET.Element, name: str, outcome: RunOutcome) -> No
         add_compared_rows(suite, name, outcome.comparison)
 
 
-def annotate_github(outcomes: Mapping[str, RunOutcome], tested: str = "", limits: Sequence[LimitOutcome] = ()) -> None:
+def annotate_github(
+    outcomes: Mapping[str, RunOutcome], tested: str = "", limits: Sequence[LimitOutcome] = (), headline: str = ""
+) -> None:
     """In a job of GitHub Actions, annotate it with the worst runs, and add ``markdown_summary`` to its summary."""
     if os.environ.get("GITHUB_ACTIONS") != "true":
         return
@@ -100,7 +102,7 @@ def annotate_github(outcomes: Mapping[str, RunOutcome], tested: str = "", limits
         _annotate("warning", "known anomalies", escaped(warning))
     if path := os.environ.get("GITHUB_STEP_SUMMARY"):
         with Path(path).open("a", encoding="utf-8") as file:
-            file.write(markdown_summary(outcomes, tested, limits))
+            file.write(markdown_summary(outcomes, tested, limits, headline))
 
 
 def _annotate(level: str, title: str, text: str) -> None:

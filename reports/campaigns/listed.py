@@ -15,7 +15,7 @@ from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.verdict import Anomaly
 
-_STATUSES: Final = ("new", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
+_STATUSES: Final = ("new", "planted", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
 _PLACE: Final = re.compile(r"(.*) \[location=(?:.*/)?(.*)\]")
 _PLAIN_START: Final = re.compile(r"[A-Z][a-z]* ")  # an ordinary first word, unlike a name such as RawGet
 _OF_PROGRAM: Final = re.compile(r"\S+ in \S+ by (?P<blamed>[^,\[]+)(?:, partly shrunk)? \[[^\[]*\]")
@@ -30,6 +30,7 @@ class ListedFinding(NamedTuple):
         repeat: the command that repeats it; empty if there is none.
         folder: the folder with its evidence; empty if the search has kept none.
         is_accepted: whether ``--known`` or ``--only-new`` accepts it.
+        is_planted: whether its trials had a planted bug. It then says nothing about TiKV.
     """
 
     finding: Finding
@@ -38,6 +39,7 @@ class ListedFinding(NamedTuple):
     repeat: str = ""
     folder: str = ""
     is_accepted: bool = False
+    is_planted: bool = False
 
     @property
     def status(self) -> str:
@@ -49,7 +51,9 @@ class ListedFinding(NamedTuple):
             return "known"
         if name == UNKNOWN:
             return UNKNOWN
-        return "new" if name != FAILED and self.code in (ExitCode.VALID, ExitCode.ANOMALY, ExitCode.UNKNOWN) else FAILED
+        if name == FAILED or self.code not in (ExitCode.VALID, ExitCode.ANOMALY, ExitCode.UNKNOWN):
+            return FAILED
+        return "planted" if self.is_planted else "new"
 
     @property
     def title(self) -> str:

@@ -19,6 +19,7 @@ from quorumquake.reports.words.advisory import advisory_title
 from quorumquake.reports.words.known_matches import KnownEntry, entries_of
 from quorumquake.reports.words.reach import missed_words
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS
+from quorumquake.reports.words.run_facts import planted_words
 from quorumquake.reports.words.verdicts import left_out_words, served_words
 
 STYLES: Final = {
@@ -33,9 +34,9 @@ _OF_DRILLS: Final = {"broken limit": "; a drill broke a limit", "unknown": "; a 
 _TEXT: Final = 1_000  # characters of an explanation
 
 
-def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
+def runs_headline(verdicts: Sequence[str], found: Sequence[str] = (), planted: str = "") -> str:
     """Count the runs by verdict, and name the anomalies ``found``: ``20 runs: 1 with an anomaly and 19 valid``."""
-    return f"{count(len(verdicts), 'run')}: {verdict_counts(Counter(verdicts), found)}"
+    return f"{count(len(verdicts), 'run')}{planted}: {verdict_counts(Counter(verdicts), found)}"
 
 
 def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
@@ -50,7 +51,8 @@ def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
     compared = (entry.headline.removeprefix("Unknown: ") for entry in outcomes.values() if entry.comparison)
     missed += "".join(f"; {headline.partition('; ')[0]}" for headline in compared)
     losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
-    return runs_headline([run.verdict for run in runs], found) + missed + losses_words(losses)
+    planted = planted_words(run.planted or "" for run in runs)
+    return runs_headline([run.verdict for run in runs], found, planted) + missed + losses_words(losses)
 
 
 def losses_words(runs: int) -> str:
@@ -121,11 +123,12 @@ def _add_remarks(page: Page, outcomes: Sequence[RunOutcome]) -> None:
 
 def findings_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
     """Return each distinct finding of these runs, with the number of runs that had it."""
-    groups: dict[tuple[str, ...], list[tuple[Finding, ExitCode]]] = {}
+    groups: dict[tuple[str, ...], list[ListedFinding]] = {}
     for outcome in outcomes:
         for finding in outcome.findings:
-            groups.setdefault(finding.key, []).append((finding, outcome.code))
-    return [ListedFinding(*group[0], f"in {count(len(group), 'run')}") for group in groups.values()]
+            listed_ = ListedFinding(finding, outcome.code, "", is_planted=bool(outcome.planted))
+            groups.setdefault(finding.key, []).append(listed_)
+    return [group[0]._replace(where=f"in {count(len(group), 'run')}") for group in groups.values()]
 
 
 def reported_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:

@@ -12,13 +12,18 @@ from quorumquake.reports.terminal.markdown import markdown_table, markdown_text
 from quorumquake.reports.words.known import known_labels
 
 
-def markdown_summary(outcomes: Mapping[str, RunOutcome], tested: str, limits: Sequence[LimitOutcome]) -> str:
-    """Return the summary. ``tested`` names the cluster, and ``limits`` are those of a gate on its ordinary runs."""
-    return "".join(f"{block}\n\n" for block in _blocks(outcomes, tested, limits) if block)
+def markdown_summary(
+    outcomes: Mapping[str, RunOutcome], tested: str, limits: Sequence[LimitOutcome], headline: str = ""
+) -> str:
+    """Return the summary. ``tested`` names the cluster, and ``limits`` are those of a gate on its ordinary runs.
+
+    Without a ``headline``, it counts the outcomes as runs.
+    """
+    heading = f"### {markdown_text(headline or outcomes_headline(outcomes))}"
+    return "".join(f"{block}\n\n" for block in (heading, *_blocks(outcomes, tested, limits)) if block)
 
 
 def _blocks(outcomes: Mapping[str, RunOutcome], tested: str, limits: Sequence[LimitOutcome]) -> Iterator[str]:
-    yield f"### {markdown_text(outcomes_headline(outcomes))}"
     for name, fact in tested_facts(outcomes, tested).items():
         yield f"{upper_first(name)}: {markdown_text(fact)}"
     yield _limits_table(limits)

@@ -81,6 +81,7 @@ class RunOutcome(msgspec.Struct):
         crowding: as in ``Results``.
         only_fell_short: set if a trial of a search is unknown, but saw nothing wrong.
         dropped: the names of the runs that a gate's budget dropped. Set only in the extra outcome for the budget.
+        planted: the value of ``--bug``, if the run had one.
     """
 
     code: ExitCode
@@ -108,6 +109,7 @@ class RunOutcome(msgspec.Struct):
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     only_fell_short: bool | msgspec.UnsetType = msgspec.UNSET
     dropped: list[str] | msgspec.UnsetType = msgspec.UNSET
+    planted: str | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:

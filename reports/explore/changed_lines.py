@@ -55,6 +55,11 @@ class ChangedLines(msgspec.Struct, frozen=True):
         return self.executable > 0 and not self.ran
 
     @property
+    def is_unmeasured(self) -> bool:
+        """Whether no counter covers any changed line, although the diff may change code of the server."""
+        return bool(self.why_unmeasured or (self.without_counters and not self.executable))
+
+    @property
     def not_run(self) -> list[ChangedFunction]:
         """The changed functions that no collected counter has seen. They never ran, unless counters were ``lost``."""
         return [function for function in self.functions if not function.has_run]

@@ -35,6 +35,7 @@ class SearchOverview(NamedTuple):
         progress: the rounds of a search on real servers.
         notes: further paragraphs for the page, each with a label.
         changed_lines: what the rounds have run of ``--diff``.
+        caveats: what a valid verdict leaves unchecked. The headline names it too.
     """
 
     folder: str
@@ -47,6 +48,7 @@ class SearchOverview(NamedTuple):
     progress: Sequence[RoundProgress] = ()
     notes: Sequence[tuple[str, str]] = ()
     changed_lines: ChangedLines | None = None
+    caveats: Sequence[str] = ()
 
     def outcomes(self) -> dict[str, RunOutcome]:
         """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
@@ -65,7 +67,8 @@ class SearchOverview(NamedTuple):
         is_explained = outcomes and worst_code(outcome.code for outcome in outcomes.values()) == self.code
         summary = "; ".join(f"{name}: {text}" for name, text in self.facts.items())
         code = ExitCode.VALID if is_explained else self.code
-        return {**outcomes, "explore": RunOutcome(code, "", self.headline, summary, known=list(self.known))}
+        search = RunOutcome(code, "", self.headline, summary, known=list(self.known), assumed=list(self.caveats))
+        return {**outcomes, "explore": search}
 
     def index_row(self) -> IndexRow:
         """Return the search as a row of an index."""

@@ -15,6 +15,7 @@ from quorumquake.reports.words.known_matches import KnownEntry
 NO_RULE_CHECKED: Final = "no round has checked a rule, although --broken-rules fail depends on that"
 NOT_COMPARED: Final = "no round has compared the build with that of --against"
 NOT_RUN: Final = "no changed line of --diff ran"
+NOT_MEASURED: Final = "no changed line of --diff was measured"
 NOT_SEEN: Final = "no changed line of --diff is known to have run"
 
 
@@ -94,13 +95,14 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     harm: str = ""
     steps: int = 0
 
-    def listed(self) -> ListedFinding:
+    def listed(self, *, is_planted: bool = False) -> ListedFinding:
         """Return the finding as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
         only_reported = self.code == ExitCode.VALID
         finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps)
-        return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
+        where = f"in {count(len(self.rounds), 'round')}"
+        return ListedFinding(finding, self.code, where, self.repeat, self.folder, is_planted=is_planted)
 
 
 class RoundsSummary(msgspec.Struct, frozen=True):
@@ -127,6 +129,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         aimed: the number of rounds for each component that ``--diff`` changes.
         changed_lines: what the rounds ran of that diff. ``lcov`` is the path of the file with these lines, or empty.
         tested: the cluster and its release, in words.
+        planted: the mistake that the user has planted in the workload, as ``--bug`` names it; empty if none.
     """
 
     folder: str
@@ -157,3 +160,4 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     changed_lines: ChangedLines | None = None
     lcov: str = ""
     tested: str = ""
+    planted: str = ""

@@ -22,10 +22,11 @@ from quorumquake.reports.campaigns.trial import verdict_counts
 from quorumquake.reports.explore.changed_lines_views import add_changed_lines, changed_facts
 from quorumquake.reports.explore.new_states import trend, workload_shares
 from quorumquake.reports.explore.page import SearchOverview
-from quorumquake.reports.explore.rounds import RoundsFinding, RoundsSummary, SharedTrait
+from quorumquake.reports.explore.rounds import NOT_MEASURED, RoundsFinding, RoundsSummary, SharedTrait
 from quorumquake.reports.terminal.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, fault_totals, some_of
 from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.words.known_matches import KnownEntry
+from quorumquake.reports.words.run_facts import planted_words
 
 
 def round_numbers(numbers: list[int]) -> str:
@@ -39,11 +40,14 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     verdicts = verdict_counts(
         summary.verdicts, [finding.name for finding in ranked if finding.code == ExitCode.ANOMALY]
     )
-    headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
+    where = f"in Docker{planted_words([summary.planted])}"
+    headline = f"{count(summary.rounds, 'round')} {where}: {verdicts}" if summary.rounds else "No round has ended"
     if summary.rounds and summary.blind and summary.exit_code == ExitCode.UNKNOWN:
         headline += ", but the search is unknown"
+    caveats = [NOT_MEASURED] if summary.changed_lines and summary.changed_lines.is_unmeasured else []
+    headline = "; ".join([headline, *caveats])
     headline += losses_words(sum(bool(round_.permitted_loss) for round_ in summary.progress))
-    findings = [finding.listed() for finding in summary.findings] + [
+    findings = [finding.listed(is_planted=bool(summary.planted)) for finding in summary.findings] + [
         _accepted(entry) for entry in summary.known if entry.covers
     ]
     findings += [
@@ -82,6 +86,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         summary.progress,
         notes,
         summary.changed_lines,
+        caveats,
     )
 
 

@@ -11,6 +11,7 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, listed
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
+from quorumquake.reports.words.run_facts import planted_words
 
 
 class SearchFinding(msgspec.Struct):
@@ -32,11 +33,13 @@ class SearchFinding(msgspec.Struct):
     report: str = ""
     runs: int = 1
 
-    def listed(self) -> ListedFinding:
+    def listed(self, *, is_planted: bool = False) -> ListedFinding:
         """Return the finding as an entry of the list of findings."""
         folder = str(Path(self.report).parent) if self.report else ""
         where = f"in {count(self.runs, 'run')}"
-        return ListedFinding(Finding(self.name, "", self.summary), self.code, where, self.command, folder)
+        return ListedFinding(
+            Finding(self.name, "", self.summary), self.code, where, self.command, folder, is_planted=is_planted
+        )
 
 
 class SearchSummary(msgspec.Struct):
@@ -52,6 +55,7 @@ class SearchSummary(msgspec.Struct):
         faults: how many faults of each kind the valid runs have verified; None in the searches of older releases.
         missed: the nemeses that the user has named, and that no valid run had.
         tested: the cluster, in words, as in the summary of a search on real servers.
+        planted: the value of ``--bug``; empty if the search has none.
     """
 
     workload: str
@@ -67,6 +71,16 @@ class SearchSummary(msgspec.Struct):
     faults: dict[str, int] | None = None
     missed: list[str] = []
     tested: str = "a simulated cluster"
+    planted: str = ""
+
+    @property
+    def cluster_words(self) -> str:
+        """The cluster with its planted bug."""
+        return self.tested + planted_words([self.planted])
+
+    def listed(self) -> list[ListedFinding]:
+        """Return the entries of the list of findings."""
+        return [finding.listed(is_planted=bool(self.planted)) for finding in self.findings]
 
     def add(self, outcome: RunOutcome) -> None:
         """Add a run to the totals. Each rare state that it reached counts once."""
@@ -82,7 +96,7 @@ class SearchSummary(msgspec.Struct):
     def headline(self) -> str:
         """Count the runs by verdict in one line, and name their anomalies."""
         found = [finding.name for finding in self.findings if finding.code == ExitCode.ANOMALY]
-        words = f"{count(self.runs, 'run')} on a simulated cluster: {verdict_counts(self.verdicts, found) or 'none'}"
+        words = f"{count(self.runs, 'run')} on {self.cluster_words}: {verdict_counts(self.verdicts, found) or 'none'}"
         if self.missed and not self.findings:
             return f"{words}, but the search is unknown: no valid run had {listed(self.missed)}"
         return words

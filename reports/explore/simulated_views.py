@@ -22,6 +22,7 @@ from quorumquake.reports.terminal.text_page import Page
 
 SEARCH_OF_TIKV: Final = "quorumquake explore --cluster docker"
 
+_PLANTED: Final = "This search tests the harness, and its findings say nothing about TiKV."
 _LIVE_EVERY_S: Final = 0.5
 _TEXT: Final = 1_000  # characters of an explanation
 
@@ -62,8 +63,8 @@ def search_screen(summary: SearchSummary, code: ExitCode, report: str) -> str:
     screen = _screen(
         summary,
         code,
-        [finding.listed() for finding in summary.findings],
-        f"{summary.workload}, seed {summary.seed}, on {summary.tested}",
+        summary.listed(),
+        f"{summary.workload}, seed {summary.seed}, on {summary.cluster_words}",
     )
     screen.fact("not tested", f"a real TiKV; `{SEARCH_OF_TIKV}` searches one")
     screen.fact("not seen", some_of([state for state in STATES if state not in summary.reached]))
@@ -105,7 +106,7 @@ def search_text(summary: SearchSummary) -> str:
     """Return all findings, and how often the cluster reached each rare state."""
     page = Page()
     page.add(f"{summary.headline()}; {summary.state_count()}", style="bold red" if summary.findings else "green")
-    add_finding_lines(page, [finding.listed() for finding in summary.findings])
+    add_finding_lines(page, summary.listed())
     for finding in summary.findings:
         page.blank()
         page.add(f"{finding.name}, first in run {finding.number:,}, in {count(finding.runs, 'run')}")
@@ -131,5 +132,5 @@ def search_overview(summary: SearchSummary, code: ExitCode) -> SearchOverview:
         "reached": "; ".join(reached) or "no rare state",
         "untested": ", ".join(state for state in STATES if state not in summary.reached) or "no rare state",
     }
-    findings = [finding.listed() for finding in summary.findings]
-    return SearchOverview(summary.folder, summary.seed, summary.headline(), code, findings, facts)
+    notes = [("planted bug", f"{summary.planted}. {_PLANTED}")] if summary.planted else []
+    return SearchOverview(summary.folder, summary.seed, summary.headline(), code, summary.listed(), facts, notes=notes)

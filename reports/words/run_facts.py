@@ -37,6 +37,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
         DATE: _date(folder),
         "service": str(about.get("service", "")),
         "cluster": f"simulated, {count(len(stores), 'store')}" if simulated else _real_cluster(spec, len(stores)),
+        "planted bug": planted_bug(spec.get("bug"), _table(spec.get("workload_options"))),
         "preload": str(about.get("preload", "")),
         "database": f"{about['server']} at {about.get('url')}" if "server" in about else "",
         "isolation": str(about.get("isolation", "")),
@@ -45,6 +46,18 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
         "client": "HTTP" if "service" in about else "simulated" if simulated else _library(about, spec),
     }
     return {name: fact for name, fact in facts.items() if fact}
+
+
+def planted_bug(bug: str | None, workload_options: Mapping[str, Any]) -> str:
+    """Return the value of ``--bug`` that a run had; empty if none. A mistake is stored as an option of the workload."""
+    mistake = workload_options.get("mistake", "none")
+    return printable(str(bug or ("" if mistake == "none" else f"application:{mistake}")))
+
+
+def planted_words(bugs: Iterable[str]) -> str:
+    """Return `` with the planted bug NAME``, to follow the name of a cluster; empty if these runs have none."""
+    names = list(dict.fromkeys(filter(None, bugs)))
+    return f" with the planted {'bugs' if names[1:] else 'bug'} {listed(names)}" if names else ""
 
 
 def label_words(facts: Mapping[str, Any]) -> str:

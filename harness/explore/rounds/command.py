@@ -185,7 +185,8 @@ def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path |
         summary, lcov=written_lcov(summary), report=write_search_page(rounds_overview(summary))
     )
     show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
-    return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code, summary.tested)
+    overview = rounds_overview(summary)
+    return write_for_ci(overview.outcomes(), junit_file, summary.exit_code, summary.tested, headline=overview.headline)
 
 
 def limits_of(options: ExploreOptions) -> Limits:

@@ -41,6 +41,7 @@ from quorumquake.reports.explore.rounds import (
 )
 from quorumquake.reports.explore.rounds_views import round_numbers
 from quorumquake.reports.words.known_matches import entries_of
+from quorumquake.reports.words.run_facts import planted_bug
 
 _TRAITS: Final = 6  # the most traits that a finding names
 _BY_CHANCE: Final = 0.05  # the accepted risk that a finding names a trait which has nothing to do with it
@@ -150,6 +151,7 @@ def summarise_search(
         aimed=dict(Counter(round_.recipe.component for round_ in rounds if round_.recipe.component)),
         changed_lines=_changed_lines(tally),
         untried=[sort.title for sort in untried_sorts(tally, version)],
+        planted=planted_bug(None, tally.given.get("workload-opt", {})),
     )
 
 

@@ -33,7 +33,7 @@ from quorumquake.reports.explore.simulated_views import (
     search_text,
 )
 from quorumquake.reports.terminal.console import as_json, say, show
-from quorumquake.reports.words.verdicts import planned_faults, tested_cluster
+from quorumquake.reports.words.verdicts import planned_faults
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
 
@@ -72,7 +72,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
 
         base = search.base
         faults = planned_faults(base.nemesis, details=options.details)
-        say(f"exploring {base.workload}{tested_cluster(base.cluster)}, seed {base.seed}, {faults}")
+        say(f"exploring {base.workload} on {tally.summary.cluster_words}, seed {base.seed}, {faults}")
         say(f"to search a real TiKV: {SEARCH_OF_TIKV} --version TAG")
         codes = []
         try:
@@ -94,7 +94,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
         show(as_json(summary))
     else:
         show(search_text(summary) if options.details else search_screen(summary, code, page))
-    return write_for_ci(overview.outcomes(), junit_file, code, summary.tested)
+    return write_for_ci(overview.outcomes(), junit_file, code, summary.cluster_words, headline=overview.headline)
 
 
 def _checked_search(tally: SimulatedTally, out: Mapping[str, str]) -> RunSearch:

@@ -13,6 +13,7 @@ from quorumquake.harness.explore.forgiveness import may_forgive
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
 from quorumquake.nemesis.registry import NemesisOption, names_of
 from quorumquake.reports.explore.simulated import SearchSummary
+from quorumquake.reports.words.run_facts import planted_bug
 
 
 class SmallestRun(msgspec.Struct):
@@ -45,6 +46,9 @@ class SimulatedTally(Tally, kw_only=True):
     smallest: dict[str, SmallestRun] = msgspec.field(default_factory=dict)
     search: Literal["simulated"] = "simulated"
     schema_version: Literal[7] = 7
+
+    def __post_init__(self) -> None:
+        self.summary.planted = planted_bug(self.given.get("bug"), self.given.get("workload-opt", {}))
 
     def locate(self, folder: Path) -> None:
         """Set the paths and commands in the summary for the search's present ``folder``."""

@@ -1,5 +1,6 @@
 """A search with ``--diff`` and ``--against``: which rounds it draws, and when it must not pass."""
 
+import re
 from fnmatch import fnmatchcase
 
 import pytest
@@ -7,9 +8,12 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.tally import read_tally
+from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
+from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.command import _present
 from quorumquake.harness.explore.rounds.components import COMPONENTS, component_of
 from quorumquake.harness.explore.rounds.one_round import RoundResult
 from quorumquake.harness.explore.rounds.pull_request import add_diff, require_single_requests, written_lcov
@@ -20,6 +24,7 @@ from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, 
 from quorumquake.harness.records.diffs import parse_diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay
 from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
+from quorumquake.reports.explore.rounds import NOT_MEASURED
 from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support.scripted_worker import Scripted
@@ -186,3 +191,27 @@ def test_the_page_the_tests_for_ci_and_the_lcov_file_name_a_function_that_never_
 def test_a_search_that_has_not_compared_the_builds_is_unknown(tmp_path):
     summary = summary_of(tmp_path, [RAN], given={"against": "v8.5.4"})
     assert (summary.exit_code, "no round has compared" in rounds_text(summary)) == (ExitCode.UNKNOWN, True)
+
+
+@pytest.mark.parametrize(
+    ("code", "is_said"),
+    [
+        (ChangedCode("kv:1", why_unmeasured="it has no counters"), True),
+        (ChangedCode("kv:1", without_counters=(FEED,)), True),
+        (ChangedCode("kv:1"), False),
+        (CODE, False),
+    ],
+)
+def test_each_headline_says_if_no_changed_line_was_measured(tmp_path, monkeypatch, capsys, code, is_said):
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+    assert (
+        _present(summary_of(tmp_path, [RAN], code), ExploreOptions(**fields_of(EXPLORE, {})), tmp_path / "x.xml") == 0
+    )
+    headlines = [
+        " ".join(capsys.readouterr().out.partition("(exit code")[0].split()),
+        re.search(r"<h1.*?</h1>", (tmp_path / "report.html").read_text(), re.DOTALL)[0],
+        (tmp_path / "summary.md").read_text().partition("\n")[0].replace("\\", ""),
+        (tmp_path / "x.xml").read_text(),
+    ]
+    assert [NOT_MEASURED in headline for headline in headlines] == [is_said] * 4

@@ -1,0 +1,70 @@
+"""Each command with many runs names a planted bug, and calls no finding of it new."""
+
+import json
+import re
+
+import msgspec
+import pytest
+
+from quorumquake.harness.campaigns.batch import cluster_words
+from quorumquake.harness.campaigns.tally import read_tally
+from quorumquake.harness.cli.search_folders import write_search_report
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.simulated.tally import SimulatedTally
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
+from quorumquake.reports.explore.simulated_views import search_screen, search_text
+from quorumquake.workloads.parts.registry import mistakes
+from tests.support.forked import quorumquake
+
+BUG = "minority-leader"
+
+
+def visible(page):
+    """Return the text of a page, without what a fold hides."""
+    return re.sub(r"<details.*?</details>", "", page.read_text(), flags=re.DOTALL)
+
+
+def plain(text):
+    return " ".join(text.replace("\\", "").split())
+
+
+def test_a_mistake_of_the_application_has_the_name_that_the_user_gave():
+    mistake = next(iter(mistakes("withdraw")))
+    assert mistake in cluster_words([make_spec("withdraw", bug=mistake)])
+    assert "planted" not in cluster_words([make_spec("withdraw")])
+
+
+def test_a_search_names_it_also_if_an_older_release_has_stored_the_search(tmp_path):
+    finding = SearchFinding("lost-update", 1, ExitCode.ANOMALY, "an update is lost", "quorumquake run bank")
+    summary = SearchSummary("bank", 1, 1, {"anomaly": 1}, findings=[finding], folder=str(tmp_path))
+    stored = msgspec.to_builtins(SimulatedTally(1, "bank", {"bug": BUG}, summary=summary))
+    del stored["summary"]["planted"]
+    (tmp_path / "tally.json").write_text(json.dumps(stored))
+    summary = read_tally(tmp_path, SimulatedTally).summary
+    page = visible(write_search_report(tmp_path))
+    for text in (page, search_screen(summary, ExitCode.ANOMALY, ""), search_text(summary)):
+        assert f"planted bug {BUG}" in plain(text)
+        assert re.search(r"<dt>planted</dt>|\nplanted:", text)
+        assert not re.search(r"<dt>new</dt>|\nnew:", text)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("command", "page"),
+    [
+        ("run append --bug skip-write-conflict --seeds 1 --time-limit 2s", ""),
+        (f"drill --bug {BUG} --only store-dies --failure-time 5s --seed 1", "runs/drill/latest/report.html"),
+    ],
+)
+def test_the_screen_the_page_and_the_files_for_ci_name_it(tmp_path, command, page):
+    words = command.split()
+    bug, summary = words[words.index("--bug") + 1], tmp_path / "summary.md"
+    github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(summary)}
+    done = quorumquake(*words, "--junit", "junit.xml", cwd=tmp_path, **github)
+    texts = [done.stdout, summary.read_text(), (tmp_path / "junit.xml").read_text()]
+    assert all(f"planted bug {bug}" in plain(text) for text in texts), done.stderr
+    assert not re.search(r"^new:", done.stdout, re.MULTILINE)
+    assert words[0] == "drill" or re.search(r"^planted:", done.stdout, re.MULTILINE)
+    if page:
+        assert bug in visible(tmp_path / page)
