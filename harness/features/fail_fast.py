@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.whole_run import has_certain_anomaly
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, later
@@ -15,6 +17,7 @@ from quorumquake.harness.feature import Feature, Observer, Phase, Settings, Stop
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
 _PER_KEPT_NS: Final = 300_000  # the live page checks less often if a long outage makes a checker keep many operations
+_WHOLE_CHECK_EVERY_NS: Final = 15 * SECOND  # such a check blocks the run
 _POLL_NS: Final = 100 * MILLISECOND
 
 
@@ -35,7 +38,7 @@ class FailFast(Feature):
 
     def join(self) -> bool:
         workload = self.run.workload
-        self._checked_until = 0
+        self._checked_until = self._next_whole_check_ns = 0
         self._every_ns = CHECK_EVERY_NS
         self._unsettled: dict[int, Callable[[], int]] = {}  # by epoch with new completions: settles, says what it keeps
         self._gave_up = ""  # a warning, if a streaming checker has crashed
@@ -94,6 +97,17 @@ class FailFast(Feature):
                 self._every_ns = max(CHECK_EVERY_NS, kept * _PER_KEPT_NS)
             if not self._has_ended:
                 self.settings.checked_until_ns = recorded_until
+            if self.spec.fail_fast:
+                self._stop_at_lost_server(recorded_until)
+
+    def _stop_at_lost_server(self, now_ns: int) -> None:
+        """Stop the run if a server fails at each start, and the whole check so far has an anomaly."""
+        run = self.run
+        lost = [server_exit.node for server_exit in self.settings.exits if server_exit.is_hopeless]
+        if lost and run.folder is not None and now_ns >= self._next_whole_check_ns:
+            self._next_whole_check_ns = now_ns + _WHOLE_CHECK_EVERY_NS
+            if has_certain_anomaly(Check(run.features), run.folder):
+                run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run: {lost[0]} does not start again")
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         """Start no operation of the main phase after an anomaly, nor while the check is behind.

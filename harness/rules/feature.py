@@ -1,5 +1,7 @@
-"""Checks the record of messages against TiKV's own rules, and applies ``--broken-rules``."""
+"""Checks the recorded messages against TiKV's own rules, and applies ``--broken-rules`` and ``--fail-fast``."""
 
+import asyncio
+import time
 from typing import Final
 
 from msgspec.structs import replace
@@ -7,14 +9,17 @@ from msgspec.structs import replace
 from quorumquake.checkers.rules.checker import check_rules
 from quorumquake.checkers.shipped.runs import may_be_known, recognise_anomaly
 from quorumquake.harness.check.assumptions import first_excess_ns
+from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Section, Workload
+from quorumquake.harness.core.interfaces import CheckContext, Section, Workload
 from quorumquake.harness.core.record import BinaryRecord
-from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import CheckCase, ServerNeeds
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.feature import BackgroundTask, CheckCase, ServerNeeds, StopMode
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.message_record import MessageRecord
@@ -27,6 +32,8 @@ from quorumquake.reports.rules.section import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
 _NEED_SOUND_CLIENT: Final = ("one-commit-ts", "primary-decides", "safe-ts")
+LOOK_EVERY_S: Final = 5.0  # between two checks of a run with ``--fail-fast``, at least
+_PAUSE_FACTOR: Final = 5  # times the duration of the last check is added, because each check reads the whole record
 
 
 class BrokenRules(AdvisoryCheck):
@@ -51,6 +58,39 @@ class BrokenRules(AdvisoryCheck):
         records = spec.cluster_choice.new_servers and (spec.record_messages or needs_setup(spec.nemesis, Setup.RELAY))
         if spec.broken_rules == "fail" and not records:
             raise UsageError("--broken-rules fail needs --cluster docker, with --record-messages or the nemesis raft")
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask | None:
+        folder = self.run.folder
+        if not self.spec.fail_fast or self.spec.broken_rules == "report" or folder is None:
+            return None
+        return self._stop_at_broken_rule(folder) if MessageRecord(folder).exists else None
+
+    async def _stop_at_broken_rule(self, folder: RunFolder) -> None:
+        """Stop the run once two checks in a row show the same broken rule: the latest messages may be missing."""
+        before: dict[str | None, Anomaly] = {}
+        took_s = 0.0
+        while True:
+            await asyncio.sleep(LOOK_EVERY_S + _PAUSE_FACTOR * took_s)
+            began = time.monotonic()
+            try:
+                failing = {finding.rule: finding for finding in await asyncio.to_thread(self._failing_so_far, folder)}
+            except Exception:  # noqa: BLE001 (the files are still being written, and the check after the run decides)
+                failing = {}
+            took_s = time.monotonic() - began
+            if confirmed := [finding for rule, finding in failing.items() if rule in before]:
+                self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run: {confirmed[0].explanation}")
+                return
+            before = failing
+
+    def _failing_so_far(self, folder: RunFolder) -> list[Anomaly]:
+        """Return the broken rules of a run in progress that the final check will neither excuse nor accept."""
+        check, results = Check(self.run.features), Results()
+        history = history_of(check, folder)
+        case = CheckCase(history, check.workload, CheckContext(), folder, lambda _: Verdict("", "unknown"))
+        self.advise(results, case)
+        is_strict = self.spec.broken_rules == "fail" and not self.spec.only_new
+        found = [finding for advisory in results.advisories() for finding in advisory.found]
+        return [finding for finding in found if is_strict or self.weigh(finding, results, case).valid is False]
 
     def advise(self, results: Results, case: CheckCase) -> None:
         assert case.folder is not None  # a binary record exists only in a folder

@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -13,7 +14,8 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import StopMode
+from quorumquake.harness.feature import Settings, StopMode
+from quorumquake.harness.features import fail_fast
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -135,3 +137,17 @@ def test_while_a_frozen_client_holds_the_history_back_no_operation_starts():
         assert follower.run.is_stopping(StopMode.ENOUGH) is (second >= 22)
         started += [second] * is_taken(generator.next(context), context)
     assert started == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize(
+    ("is_hopeless", "is_certain", "stops"), [(True, True, True), (True, False, False), (False, True, False)]
+)
+def test_a_store_that_cannot_start_stops_the_run_once_that_is_an_anomaly(monkeypatch, is_hopeless, is_certain, stops):
+    monkeypatch.setattr(fail_fast, "Check", mock.Mock())
+    monkeypatch.setattr(fail_fast, "has_certain_anomaly", lambda *_: is_certain)
+    spec = make_spec("bank", fail_fast=True)
+    feature = fail_fast.FailFast(spec, Settings("", exits=[mock.Mock(is_hopeless=is_hopeless, node="kv1")]))
+    feature.run = mock.Mock(workload=plan_run(spec).workload)
+    assert feature.join()
+    feature.tick(fail_fast.CHECK_EVERY_NS)
+    assert feature.run.stop.called == stops

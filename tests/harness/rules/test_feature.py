@@ -1,5 +1,8 @@
 """What a broken rule does to the verdict, the reports and the other commands. The test chooses the breaches."""
 
+import asyncio
+import contextlib
+import dataclasses
 import json
 import shutil
 from types import SimpleNamespace
@@ -21,7 +24,7 @@ from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.rules import feature as broken_rules
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.run.stored import check_of, features_of, write_report
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.message_files import write_record
 from tests.support.relabelled_runs import edit_json
@@ -210,3 +213,27 @@ def test_all_reports_show_the_messages_in_order(run, how):
         assert text.index("one-vote") < text.index(first) < text.index("votes for kv3")
     assert "<td>1,234</td><td>567</td>" in page
     assert "messages.bin" in issue.partition("Not in the archive")[0]
+
+
+@pytest.mark.parametrize(
+    ("looks", "options", "stops_after"),
+    [
+        ([[], [broken()], [broken()], [broken()]], {}, 3),
+        ([[broken()], [], [broken()], []], {}, None),  # later messages have explained it
+        ([[FORGOTTEN]] * 3, {}, None),
+        ([[FORGOTTEN]] * 3, {"broken_rules": "fail"}, 2),
+        ([[FORGOTTEN]] * 3, {"broken_rules": "fail", "only_new": True}, None),
+        ([[broken()]] * 3, {"broken_rules": "report"}, None),
+        ([[broken()]] * 3, {"fail_fast": False}, None),
+    ],
+)
+def test_fail_fast_stops_at_a_rule_that_will_fail_the_run(run, monkeypatch, looks, options, stops_after):
+    monkeypatch.setattr(broken_rules, "LOOK_EVERY_S", 0)
+    features = features_of(dataclasses.replace(read_spec(run.folder), **{"fail_fast": True} | options))
+    (feature,) = (each for each in features.each if isinstance(each, broken_rules.BrokenRules))
+    feature.run = mock.Mock(features=features, folder=run.folder)
+    run.checker.side_effect = [*(rules_with(*found) for found in looks), asyncio.CancelledError]
+    if task := feature.background_task(None, 0):
+        with contextlib.suppress(asyncio.CancelledError):
+            asyncio.run(task)
+    assert (run.checker.call_count if feature.run.stop.called else None) == stops_after
