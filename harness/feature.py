@@ -347,6 +347,10 @@ class Feature:
         """Return True to keep a Ctrl-C or SIGTERM from interrupting the run. This hook runs in the signal's handler."""
         return False
 
+    def proof_in_work(self) -> str:
+        """Return a clause on the suspicion that this feature is proving, if any. A search then lets the run go on."""
+        return ""
+
     def close(self) -> None:
         """Finish this feature's work after the history was closed, also if the run has failed."""
 

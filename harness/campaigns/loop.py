@@ -45,11 +45,10 @@ class Source[R](ABC):
 
     Attributes:
         in_order: whether the source needs the outcomes in the order of the trials, so timing cannot affect it.
-        batch: the time limit ends the campaign only after a multiple of this many trials.
+            A limit then also discards the trials that are still running.
     """
 
     in_order = False
-    batch = 1
 
     @abstractmethod
     def draw(self, worker: Worker) -> Callable[[], R] | None:
@@ -132,7 +131,7 @@ class _Loop[R]:
                 wait([self._running[place][1] for place in awaited], TICK_S, FIRST_COMPLETED)
                 for place in awaited:
                     self._collect(place)
-                if self._source.in_order and self._is_over():
+                if self._source.in_order and (self._is_over() or (self._counted and self._is_late())):
                     break  # which of the later trials have ended is a matter of timing
                 if time.monotonic() >= self._save_at:
                     self._save()
@@ -162,10 +161,12 @@ class _Loop[R]:
         is_found = self._limits.until_found and self._counted[Counted.FOUND] > 0
         return is_found or self._was_stopped or self._must_stop()
 
+    def _is_late(self) -> bool:
+        return self._drawn > 0 and time.monotonic() >= self._deadline
+
     def _wants_trial(self) -> bool:
-        is_late = self._drawn > 0 and self._drawn % self._source.batch == 0 and time.monotonic() >= self._deadline
         trials = self._counted[Counted.ENDED] + self._counted[Counted.FOUND] + len(self._running)
-        return not (self._is_over() or is_late or trials >= self._limits.trials)
+        return not (self._is_over() or self._is_late() or trials >= self._limits.trials)
 
     def _collect(self, place: int) -> None:
         """Record a trial if it has ended, and go on without a worker that has failed."""

@@ -109,6 +109,11 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
             programs = [with_subscriptions(program, stream) for program in programs]
         return programs
 
+    @property
+    def is_shrinking(self) -> bool:
+        """Whether the programs that run now repeat or shrink a failed one."""
+        return self._has_failures and not self._is_in_batch
+
     def is_batch_over(self) -> bool:
         """Return whether ``run`` should leave out the programs that have not begun, because the time is over."""
         return self._is_in_batch and self._cuts_batches() and self._left_s() < 0

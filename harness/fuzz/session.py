@@ -48,6 +48,7 @@ from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.records.crowding import Sample, crowding_during, crowding_in, watching_machine
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.run.tasks import unless_stopped
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.fuzz.crash import Crash
@@ -77,7 +78,7 @@ class FuzzSession:
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
-        self._stop = StopRequest(patient=True)
+        self._stop = StopRequest(patient=True, proof=self._proof_in_work)
         self._tally = tally
         self._result = tally.result
         self._watched = self._new_cluster(spec.concurrency)
@@ -144,7 +145,8 @@ class FuzzSession:
     async def _use_cluster(self, program: Program | None) -> None:
         """Start the cluster, repeat ``program`` or search if it is None, then save the logs and stop the cluster."""
         try:
-            await self._watched.start(self._say_progress)
+            if not await self._start():
+                return
             record_settings(self.cluster, self._result)
             await self._choose_steps(program)
             if not self._tally.drawn:  # only now is it certain that a new folder stays
@@ -169,6 +171,21 @@ class FuzzSession:
         finally:
             with self._stop.on_signals():
                 await self._watched.stop()
+
+    async def _start(self) -> bool:
+        """Start the cluster. Return False if the time of ``explore`` ends first."""
+        cut_off = self._stop.cut_off
+        try:
+            start = self._watched.start(self._say_progress)
+            await unless_stopped(start, lambda: "the time is over" if cut_off.cuts(str) else "", lambda: None)
+        except EnvironmentFailure:
+            if not cut_off.has_cut:
+                raise
+        return not cut_off.has_cut
+
+    def _proof_in_work(self) -> str:
+        is_busy = self._watched.breakdowns or self._search.is_shrinking
+        return "a program has failed, and is being confirmed and shrunk" if is_busy else ""
 
     async def _left_out(self) -> dict[str, str]:
         return left_out(self._result.versions, own_cluster=self._is_ours, vouched=self._vouched)

@@ -51,6 +51,7 @@ class Triage:
     began: float = field(default_factory=time.monotonic, kw_only=True)
     policy: ShrinkPolicy = field(default_factory=ShrinkPolicy, kw_only=True)
     shrink_left_s: float = field(default=0.0, init=False)
+    _has_failures: bool = field(default=False, init=False)
     _shrinks_until_s: float = field(default=-math.inf, init=False)
     _waiting: dict[Key, list[Failure]] = field(default_factory=dict, init=False)  # by the key of their finding
     _confirmed: set[Program] = field(default_factory=set, init=False)
@@ -92,6 +93,7 @@ class Triage:
         each of these kinds of steps, and each variant that still fails is examined by itself. A program counts for a
         known bug only if its trace proves that bug.
         """
+        self._has_failures = True
         failure = self._finding(trace, violation)
         if self._count_without_shrinking(failure):
             return

@@ -78,7 +78,9 @@ class LiveRun:
         self.failure: Exception | None = None
         self.scenario: Scenario | None = None
         self._stop = StopRequest(
-            patient=not cluster.deterministic, is_taken=lambda: any(each.take_signal() for each in self.features)
+            patient=not cluster.deterministic,
+            is_taken=lambda: any(each.take_signal() for each in self.features),
+            proof=lambda: next(filter(None, (each.proof_in_work() for each in self.features)), ""),
         )
         features = features_of(spec)
         self._wrappers = features.having(Feature.wrap_store)
@@ -154,7 +156,8 @@ class LiveRun:
             if self._pool is not None:
                 self._watcher.step("saving the logs and releasing the cluster")
             if self._run.nemesis is not None:
-                is_hurried = self._alarm and self._spec.cluster_choice.new_servers  # its faults end with it
+                is_late = self._alarm or self._stop.cut_off.has_cut
+                is_hurried = is_late and self._spec.cluster_choice.new_servers  # its faults end with it
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._run.nemesis.close(), HEAL_S if is_hurried else None)
             if self._pool is not None:

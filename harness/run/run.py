@@ -31,6 +31,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.nemesis.journal_healing import stopped_by
 
@@ -88,7 +89,8 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
         held.save_evidence(live.features, results, history)
     results.warnings += live.warnings
 
-    failures = [live.failure, held.failure, faults_left(plan.spec, folder)]
+    left = None if current_cut_off().has_cut else faults_left(plan.spec, folder)  # they have ended with the cluster
+    failures = [live.failure, held.failure, left]
     _report(plan, folder, results, history, failures, scenario=live.scenario)
     got_signal = live.got_signal or held.is_interrupted
     return Finished(folder, results, history, ExitCode(results.exit_code), results.failure, got_signal)

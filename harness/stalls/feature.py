@@ -202,6 +202,10 @@ class Stalls(RecordedCheck):
             second_site = [node.name for node in self.run.cluster.nodes]
         return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force(), second_site)
 
+    def proof_in_work(self) -> str:
+        has_failure = self._is_settling and self._prober is not None and self._prober.stalls.current
+        return "a probe has failed, and only its deadline can prove a stall" if has_failure else ""
+
     def limit_safe_point(self, ts: int) -> int:
         self._safe_point = max(self._safe_point, ts)
         return ts

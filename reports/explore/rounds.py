@@ -130,6 +130,8 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         changed_lines: what the rounds ran of that diff. ``lcov`` is the path of the file with these lines, or empty.
         tested: the cluster and its release, in words.
         planted: the mistake that the user has planted in the workload, as ``--bug`` names it; empty if none.
+        cut_off: the numbers of the rounds that the time limit has cut off. They count nowhere else.
+        overrun: a sentence on why the search ended more than a tenth after its time limit; empty if it did not.
     """
 
     folder: str
@@ -161,3 +163,5 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     lcov: str = ""
     tested: str = ""
     planted: str = ""
+    cut_off: list[int] = []
+    overrun: str = ""

@@ -73,6 +73,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     untested = [_untried(summary), ", ".join(summary.untested), triggers and f"because of known bugs: {triggers}"]
     if any(untested):
         facts["untested"] = "; ".join(filter(None, untested))
+    facts |= _of_time_limit(summary)
     known = [_totals(entry) for entry in summary.known]
     notes = [*_known_notes(summary), *(("shared", _shared_words(finding)) for finding in ranked if finding.shared)]
     return SearchOverview(
@@ -94,6 +95,12 @@ def _of_pull_request(summary: RoundsSummary) -> dict[str, str]:
     aimed = ", ".join(f"{count(rounds, 'round')} at {name}" for name, rounds in summary.aimed.items())
     against = summary.against and f"{summary.against}, in {count(summary.lockstep_rounds, 'round')} of single requests"
     return {name: text for name, text in {"against": against, "aimed": aimed}.items() if text}
+
+
+def _of_time_limit(summary: RoundsSummary) -> dict[str, str]:
+    advice = "" if summary.rounds else "; raise --time-limit"
+    cut_off = summary.cut_off and f"{round_numbers(summary.cut_off)}, by the time limit; not counted{advice}"
+    return {name: text for name, text in {"cut off": cut_off, "late": summary.overrun}.items() if text}
 
 
 def _new_first(summary: RoundsSummary) -> list[RoundsFinding]:
@@ -150,6 +157,8 @@ def _in_short(summary: RoundsSummary) -> str:
     add_leading_finding(screen, overview.findings, summary.exit_code)
     add_finding_notices(screen, overview.findings)
     add_known_notices(screen, summary.known, "round")
+    for name, text in _of_time_limit(summary).items():
+        screen.notice(name, text, least=2 if name == "late" else 1)
     screen.fact("cluster", summary.tested, 1)
     if summary.testing_s:
         workloads = [name for name, _ in Counter(round_.workload for round_ in summary.progress).most_common()]

@@ -4,7 +4,6 @@ import contextlib
 import functools
 import math
 import secrets
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -52,6 +51,7 @@ from quorumquake.harness.explore.rounds.source import Rounds
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.explore.rounds.survey import EngineSurvey, preview_engine, survey_engine
 from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.explore.rounds.time_limit import TimeLimit
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
@@ -79,7 +79,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
     """
     options = ExploreOptions(**fields_of(EXPLORE, typed))
     limits = limits_of(options)
-    deadline = time.monotonic() + limits.time_s
+    time_limit = TimeLimit(limits.time_s)
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
     typed = with_topology_read(typed)
@@ -117,15 +117,20 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             sample.accepted,
             corpus,
             version=common.version,
-            deadline=deadline,
+            limit=time_limit,
             jobs=len(jobs),
         )
         stops = _search(open_rounds, jobs, limits)
         code = worst_code([*stops, code_of_search(tally)])
         is_stopped = ExitCode.INTERRUPTED in stops
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
-        tested = _tested_words(spec, common.version)
-        return _present(msgspec.structs.replace(summary, tested=tested), options, junit_file)
+        summary = msgspec.structs.replace(
+            summary,
+            tested=_tested_words(spec, common.version),
+            cut_off=time_limit.cut_off,
+            overrun=time_limit.overrun(),
+        )
+        return _present(summary, options, junit_file)
 
 
 def _search(open_rounds: Callable[[], Rounds], jobs: Sequence[Worker], limits: Limits) -> list[ExitCode]:

@@ -9,6 +9,8 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.crowding import doubted_in
+from quorumquake.checkers.known import are_allowed
+from quorumquake.checkers.run.server_exits import SERVERS as SERVERS_CHECKER
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
 from quorumquake.harness.check.findings import findings_of, only_falls_short, reported_findings
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -35,9 +37,11 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.nemesis.failpoint_faults import with_points
 from quorumquake.nemesis.process_faults import ClientKill
 from quorumquake.nemesis.registry import NEMESES, names_of
+from quorumquake.reports.words.verdicts import exits_in
 
 _IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True}
 _CLIENT_KILL_EVERY_S: Final = 30
@@ -154,20 +158,41 @@ class _Stopwatch(Watcher):
 
 def _may_have_findings(results: Results, history: History) -> bool:
     """Return False if the search is sure to discard the folder of a round, so that a report would be in vain."""
+    if current_cut_off().has_cut:
+        return bool(findings_of(_as_cut_off(results)))
     has_fault = any(fault.verified for fault in faults_of(history))
     return results.exit_code != ExitCode.VALID or bool(results.only_reported()) or not has_fault
 
 
+def _as_cut_off(results: Results) -> Results:
+    """Return the results of a run that was cut off: interrupted, unless it has failed or seen something wrong.
+
+    That includes a run that had only its wait for leaks left.
+    """
+    if results.exit_code not in (ExitCode.VALID, ExitCode.UNKNOWN, ExitCode.INTERRUPTED):
+        return results
+    # A server that is down may only have lacked the time to start again.
+    are_all_up = all(server_exit.restarted is not None for server_exit in exits_in(results))
+    undecided = [verdict for verdict in results.verdicts if verdict.valid == "unknown" and not verdict.shortfall]
+    is_suspicious = any(
+        not are_allowed(verdict.anomalies, verdict.counts, results.asked)
+        or (verdict.checker == SERVERS_CHECKER and are_all_up)
+        for verdict in undecided
+    )
+    return msgspec.structs.replace(results, exit_code=ExitCode.UNKNOWN if is_suspicious else ExitCode.INTERRUPTED)
+
+
 def summarise_run(order: RoundOrder, finished: Finished) -> Round:
     """Return the verdict of a round's run, its findings and what it reached. The times are left at 0."""
-    results = finished.results
+    is_cut_off = current_cut_off().has_cut
+    results = _as_cut_off(finished.results) if is_cut_off else finished.results
     verified = [fault for fault in faults_of(finished.history) if fault.verified]
     proved = names_of(fault.kind for fault in verified)
     counts = results.reach.counts if results.reach else {}
     ended = Round(
         order.number,
         order.recipe,
-        finished.code,
+        ExitCode(results.exit_code) if is_cut_off else finished.code,
         findings_of(results),
         reached={row: times for row, times in counts.items() if times is not None},
         faults=dict(Counter(map(fault_state, verified))),

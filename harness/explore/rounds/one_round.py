@@ -12,27 +12,48 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.cluster.tikv_in_docker.coverage import counting
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.explore.rounds.states import recorded_states
 from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.system.cut_off import CutOff
+from quorumquake.reports.terminal.console import say
 
 
 class RoundResult(msgspec.Struct, frozen=True):
-    """A round that has ended. If the round has findings, ``archive`` is a ZIP file of its run folder."""
+    """A round that has ended. If the round has findings, ``archive`` is a ZIP file of its run folder.
+
+    ``is_cut_off`` and ``waited_for`` are as in ``CutOff``.
+    """
 
     ended: Round
     folder_name: str = ""
     archive: bytes = b""
+    is_cut_off: bool = False
+    waited_for: str = ""
 
 
 def run_round(order: RoundOrder) -> RoundResult:
     """Carry out a round, and leave no files behind. An error of the run becomes a finding of the round.
 
+    A round that the time limit cuts off is interrupted, unless it has already seen something wrong.
+
     Raises:
-        KeyboardInterrupt: the round was stopped before its first operation.
+        KeyboardInterrupt: a signal stopped the round before its first operation.
     """
+    with CutOff(order.cut_off_s, say).in_force() as cut_off:
+        try:
+            result = _carry_out(order)
+        except KeyboardInterrupt:
+            if not cut_off.has_cut:
+                raise
+            result = RoundResult(Round(order.number, order.recipe, ExitCode.INTERRUPTED))
+    return msgspec.structs.replace(result, is_cut_off=cut_off.has_cut, waited_for=cut_off.waited_for)
+
+
+def _carry_out(order: RoundOrder) -> RoundResult:
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
         with counting(order.changed_code) as counts:

@@ -28,6 +28,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
         earlier_groups: the ``anomaly_groups`` of the rounds that have ended.
         version: the version that TiKV reports; empty if the version is not known.
         left_s: the time until the search must end.
+        cut_off_s: the time until the round must stop, unless it is proving or shrinking a finding.
         lockstep: ``--against`` and ``--changes``, which ``given`` lacks.
         shrink_s: the time that the search has left for shrinking.
         changed_code: the lines of ``--diff`` whose executions the stores count.
@@ -45,6 +46,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
     lockstep: Mapping[str, Any] = {}
     shrink_s: float = 0.0
     changed_code: ChangedCode | None = None
+    cut_off_s: float = math.inf
 
     def without_rules(self) -> RoundOrder:
         """Return the order without the options of the rules, which need a record of the messages between the stores."""

@@ -2,7 +2,6 @@
 
 import io
 import math
-import time
 import zipfile
 from collections import Counter
 from collections.abc import Callable
@@ -28,6 +27,7 @@ from quorumquake.harness.explore.rounds.length import length_within, saved_for_s
 from quorumquake.harness.explore.rounds.one_round import RoundResult, run_round
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
+from quorumquake.harness.explore.rounds.time_limit import TimeLimit
 from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.registry import FAILPOINTS
@@ -49,7 +49,7 @@ class Rounds(Source[RoundResult]):
         accepted: the entries of ``--known``.
         corpus: the corpus of ``--corpus``, if any.
         version: the version that TiKV reports; empty: use the tag of its image.
-        deadline: by ``time.monotonic``, when the last round must have ended. The first round begins in any case.
+        limit: says which rounds still fit, and when to cut one off. The first round begins in any case.
         jobs: how many rounds run at a time.
     """
 
@@ -62,7 +62,7 @@ class Rounds(Source[RoundResult]):
         corpus: Corpus | None = None,
         *,
         version: str = "",
-        deadline: float = math.inf,
+        limit: TimeLimit | None = None,
         jobs: int = 1,
     ) -> None:
         self._folder = folder
@@ -71,7 +71,7 @@ class Rounds(Source[RoundResult]):
         self._accepted = accepted
         self._corpus = corpus
         self._version = version
-        self._deadline = deadline
+        self._limit = limit or TimeLimit()
         self._jobs = jobs
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
@@ -83,7 +83,7 @@ class Rounds(Source[RoundResult]):
         """Draw and announce the next round, if one fits into the time."""
         tally = self._tally
         corpus = self._corpus.rounds if self._corpus else ()
-        left_s = self._deadline - time.monotonic()
+        left_s = self._limit.left_s
         running = list(self._running.values())
         limit_s = left_s if self._drawn else math.inf
         recipe = draw_next(tally, running, corpus, self._version, left_s=limit_s, length_s=self._length_s)
@@ -98,7 +98,7 @@ class Rounds(Source[RoundResult]):
         order = RoundOrder(tally.drawn, recipe, length_s, given, self._accepted, scratch, groups, self._version)
         order = replace(order, length_s=sort.length_s(order), left_s=left_s, lockstep=tally.lockstep)
         order = replace(order, shrink_s=saved_for_shrinking_s(tally.rounds) / self._jobs)
-        order = replace(order, changed_code=tally.changed_code)
+        order = replace(order, changed_code=tally.changed_code, cut_off_s=self._limit.until_cut_off_s)
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._running[self._drawn].is_first_on_machine = worker.address not in self._prepared
         self._drawn += 1
@@ -115,6 +115,7 @@ class Rounds(Source[RoundResult]):
         """Add a round that has begun to the tally, and stop using a machine on which rounds fail to begin."""
         planned = self._running.pop(place)
         ended = outcome.ended
+        self._note_lateness(outcome)
         if ended.code == ExitCode.INTERRUPTED:
             return Counted.NOT
         ended.is_first_on_machine = planned.is_first_on_machine
@@ -132,6 +133,16 @@ class Rounds(Source[RoundResult]):
         if not has_begun:
             return Counted.NOT
         return Counted.FOUND if ended.code == ExitCode.ANOMALY else Counted.ENDED
+
+    def _note_lateness(self, result: RoundResult) -> None:
+        ended, limit = result.ended, self._limit
+        if result.is_cut_off and ended.code == ExitCode.INTERRUPTED:
+            limit.cut_off.append(ended.number)
+            say(f"round {ended.number}: the time limit has cut it off, so it does not count")
+        if result.waited_for:
+            limit.reasons.append(f"in round {ended.number} {result.waited_for}")
+        elif ended.code == ExitCode.ANOMALY and limit.left_s < 0:
+            limit.reasons.append(f"round {ended.number} kept the evidence of a finding")
 
     def record_loss(self, place: int, error: Exception) -> None:
         """Stop using the machine whose round was lost."""

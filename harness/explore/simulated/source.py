@@ -38,7 +38,6 @@ class SimulatedRuns(Source[RunOutcome]):
     """
 
     in_order = True
-    batch = GENERATION
 
     def __init__(
         self,
@@ -124,7 +123,7 @@ class SimulatedRuns(Source[RunOutcome]):
                 self.save()
 
         names = [finding.name for finding in findings]
-        say(f"looking for the shortest run with {listed(names)}; Ctrl-C keeps the runs as they are")
+        say(f"looking for the shortest run with {listed(names)}, without a time limit; Ctrl-C keeps the runs")
         tasks = [partial(_shortest, self._search.spec(smallest[name].number), name) for name in names]
         return each_result(tasks, workers, on_end)
 

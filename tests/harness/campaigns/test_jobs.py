@@ -19,6 +19,7 @@ from quorumquake.harness.explore.rounds.choices import usual_nemeses
 from quorumquake.harness.explore.rounds.one_round import RoundResult
 from quorumquake.harness.explore.rounds.source import Rounds
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.explore.rounds.time_limit import TimeLimit
 from quorumquake.harness.gate import command as gate
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.system import slot as slots
@@ -145,8 +146,8 @@ def orders(folder, number, earlier=(), **options):
 
 
 def test_rounds_are_not_shortened_for_sorts_that_other_jobs_take(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.explore.rounds.source.time.monotonic", lambda: 0)
-    (alone,), (shared,) = (orders(tmp_path, 1, deadline=400, jobs=jobs)[1] for jobs in (1, 16))
+    monkeypatch.setattr("quorumquake.harness.explore.rounds.time_limit.time.monotonic", lambda: 0)
+    (alone,), (shared,) = (orders(tmp_path, 1, limit=TimeLimit(400), jobs=jobs)[1] for jobs in (1, 16))
     assert (alone.length_s, shared.length_s) == (60, 120)
 
 

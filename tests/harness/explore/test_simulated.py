@@ -144,8 +144,8 @@ def test_until_found_stops_at_the_first_finding(explore):
     assert [finding["number"] for finding in one["findings"]] == [one["runs"]]
 
 
-def test_a_time_limit_ends_the_search_after_a_whole_generation(explore):
-    assert explore(*SEARCH, "--time-limit", "1ms")[1]["runs"] == GENERATION
+def test_a_time_limit_does_not_wait_for_the_rest_of_a_generation(explore):
+    assert explore(*SEARCH, "--time-limit", "1ms")[1]["runs"] == 1
 
 
 def test_after_ctrl_c_a_search_goes_on_as_an_unbroken_one_would(explore):

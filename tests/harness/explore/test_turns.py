@@ -8,7 +8,7 @@ import pytest
 from quorumquake.harness.backups.rounds import WithBackups
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.explore.rounds import source
+from quorumquake.harness.explore.rounds import source, time_limit
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
 from quorumquake.harness.explore.rounds.draw import draw_sample
@@ -32,10 +32,10 @@ def search(tmp_path, monkeypatch):
     def search(limit_s, change=lambda _: None, *, overhead_s=30, length_s=None, workload=None):
         """Return the tally and the seconds that the search took. ``change`` may change each valid round."""
         clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
-        monkeypatch.setattr(source, "time", clock)
+        monkeypatch.setattr(time_limit, "time", clock)
         tally = RoundsTally(1, workload, {"client": "client-go"} if workload else {}, nemeses=usual_nemeses())
         tally.themes = dict(THEMES)
-        rounds = source.Rounds(tmp_path, tally, length_s, (), deadline=limit_s)
+        rounds = source.Rounds(tmp_path, tally, length_s, (), limit=time_limit.TimeLimit(limit_s))
         while task := rounds.draw(Scripted(None)):
             order = task.args[0]
             ended = Round(order.number, order.recipe, ExitCode.VALID, [], order.length_s, overhead_s)
