@@ -68,7 +68,7 @@ class DockerOptions:
     placement_rules: PlacementRules | None = docker_option(  # noqa: RUF009 (it returns a field)
         None,
         RULES,
-        "PD's placement rules, as `pd-ctl config placement-rules show` or `rule-bundle load` prints them.",
+        "PD's placement rules, as `pd-ctl config placement-rules rule-bundle load` prints them.",
         off=None,
     )
     pd_priorities: Priorities | None = docker_option(  # noqa: RUF009 (it returns a field)

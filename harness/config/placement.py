@@ -14,11 +14,12 @@ from quorumquake.harness.config.option_types import FILE
 from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import YAML_SIZE, read_bytes
-from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.text import listed, printable
 
 Role = Literal["leader", "voter", "follower", "learner"]
 
 _MOST_REPLICAS: Final = 50  # a cluster in Docker has no more stores
+_LOAD: Final = "pd-ctl config placement-rules rule-bundle load"
 
 
 class Constraint(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -123,19 +124,34 @@ def _rules_in(file: str, content: Any) -> PlacementRules:
     else:
         found = sorted(msgspec.convert(entries, list[Rule]), key=lambda rule: rule.group_id)
         bundles = [_Bundle(group, list(own)) for group, own in itertools.groupby(found, lambda rule: rule.group_id)]
+        _require_one_group(found)
     applied: list[Rule] = []
     left_out = []
     for bundle in sorted(bundles, key=lambda bundle: (bundle.group_index, bundle.group_id)):
         own: list[Rule] = []
         for rule in sorted(bundle.rules or (), key=lambda rule: (rule.index, rule.id)):
             name = f"{bundle.group_id}/{rule.id}".removeprefix("/")
-            if any(str(constraint) == "engine is tiflash" for constraint in rule.label_constraints or ()):
+            if _is_for_tiflash(rule):
                 left_out.append(name)
             else:
                 own = [*(() if rule.override else own), _for_all_keys(rule, name)]
         applied = own if own and bundle.group_override else applied + own
     _require_leader(applied)
     return PlacementRules(file, applied, left_out)
+
+
+def _is_for_tiflash(rule: Rule) -> bool:
+    return Constraint("engine", "in", ["tiflash"]) in (rule.label_constraints or ())
+
+
+def _require_one_group(rules: list[Rule]) -> None:
+    """Refuse a plain list of rules if it matters whether one of their groups overrides another."""
+    groups = {rule.group_id for rule in rules if not (_is_for_tiflash(rule) or rule.start_key or rule.end_key)}
+    if len(groups) > 1:
+        raise UsageError(
+            f"it does not say whether one of the groups {printable(listed(sorted(groups)))} overrides another, "
+            f"which decides the replicas: give the file of `{_LOAD} --out=rules.json`"
+        )
 
 
 def _for_all_keys(rule: Rule, name: str) -> Rule:
@@ -187,5 +203,5 @@ def _read[T](kind: type[T], parse: Callable[[str, Any], T], command: str, value:
         raise UsageError(f"{file}: {error}") from None
 
 
-RULES: Final = FILE._replace(convert=partial(_read, PlacementRules, _rules_in, "pd-ctl config placement-rules show"))
+RULES: Final = FILE._replace(convert=partial(_read, PlacementRules, _rules_in, _LOAD))
 PRIORITIES: Final = FILE._replace(convert=partial(_read, Priorities, _priorities_in, "pd-ctl member"))

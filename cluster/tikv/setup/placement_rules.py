@@ -52,13 +52,17 @@ def stores_for[Store: Hashable](
     return list(taken) if all(place(rule, set()) for rule in rules for _ in range(rule.count)) else None
 
 
-def require_satisfiable(rules: Sequence[Rule], stores: Sequence[Mapping[str, str]]) -> None:
+def require_satisfiable(
+    rules: Sequence[Rule], stores: Sequence[Mapping[str, str]], *, are_of_topology: bool = False
+) -> None:
     """Raise a UsageError if stores with these labels cannot have all replicas of a region."""
+    advice = "" if any(stores) else "; give the stores their labels with --topology or --zones"
+    if are_of_topology:
+        advice = "; the test omits offline stores and those with a label such as $mode, so remove a rule for them"
     for rule in rules:
         own = [labels for labels in stores if rule.admits(labels)]
         wants = printable(f"the rule {rule.id} wants {describe_rule(rule)}", 300)
         if len(own) < rule.count:
-            advice = "" if any(stores) else "; give the stores their labels with --topology or --zones"
             raise UsageError(f"{wants}, but the cluster has {count(len(own), 'such store')}{advice}")
         if level := rule.isolation_level:
             keys = rule.location_labels or [level]
@@ -75,7 +79,9 @@ def require_fitting(options: DockerOptions) -> None:
         raise UsageError(f"sites and placement rules need PD's {_USES_RULES}: add --set pd.{_USES_RULES}=true")
     if rules := options.placement_rules:
         try:
-            require_satisfiable(rules.rules, list(labels_of_stores(options).values()))
+            require_satisfiable(
+                rules.rules, list(labels_of_stores(options).values()), are_of_topology=bool(options.topology)
+            )
             if options.replicas != rules.voters:
                 raise UsageError(f"it has {count(rules.voters, 'voter')}, but the cluster has {options.replicas}")  # noqa: TRY301
             if options.sites:

@@ -126,7 +126,7 @@ def _for_rules(
     if wanted >= len(own) or not has_labels or deployment.open_labels is not None:  # the harness invents the labels
         return deployment, wanted
     try:
-        require_satisfiable(given.rules, [store.labels for store in own])
+        require_satisfiable(given.rules, [store.labels for store in own], are_of_topology=True)
     except UsageError as error:
         raise UsageError(f"{given}: {error}") from None
 

@@ -81,7 +81,9 @@ SITES = {"topology": FILES / "sites.yaml"}
         ([rule("a", "voter", 3)], {"replicas": 2}, "3 voters"),
         ([rule("a", "voter", 3)], {"two_sites": True}, "primary-replicas"),
         ([rule("a", "voter", 3)], {"set": ["pd.replication.enable-placement-rules=false"]}, "rules=true"),
-        ("text", {}, "pd-ctl config placement-rules show"),
+        ([rule("default", "voter", 3), rule("all", "voter", 3, group_id="TiDB_GLOBAL")], {}, "rule-bundle load"),
+        ([rule("a", "voter", 3), rule("b", "learner", 1, "$mode", "reports")], SITES, r"pd/b .* omits .*\$mode"),
+        ("text", {}, "rule-bundle load"),
     ],
 )
 def test_rules_that_cannot_hold_are_refused(saved, rules, options, named):
