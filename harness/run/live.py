@@ -36,7 +36,7 @@ from quorumquake.harness.run.phases import all_phases
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.harness.run.stored import features_of
-from quorumquake.harness.run.tasks import during_run, unless_stopped, warn_of_lost_errors
+from quorumquake.harness.run.tasks import during_run, report_lost_errors, unless_stopped
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.system.tuning import batch_scheduling
@@ -117,7 +117,7 @@ class LiveRun:
         """Start the cluster and the clients, and write the initial values. Raises EnvironmentFailure."""
         splits = self._workload.split_keys()
         if self._pool is not None:
-            warn_of_lost_errors(self._run.warn)  # the loop of the simulated cluster raises such errors
+            report_lost_errors(self._fail, self._run.warn)  # the loop of the simulated cluster raises such errors
             await unless_stopped(self._start_processes(self._pool, splits), self._why_not_begin, self._watcher.tick)
             return
         await self._cluster.start(splits)
@@ -261,6 +261,9 @@ class LiveRun:
 
     def _access(self) -> Access:
         return replace(Access.of(self._spec), names=facilities_of(self._cluster).names)
+
+    def _fail(self, error: Exception) -> None:
+        self.failure = self.failure or error
 
     def _why_not_begin(self) -> str:
         return "the run was stopped before it began" if self._stop.requested or self._alarm else ""

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from typing import Any
 
-from quorumquake.harness.core.errors import EnvironmentFailure, describe
+from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, describe
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import Feature
 
@@ -53,10 +53,11 @@ async def unless_stopped[T](work: Coroutine[Any, Any, T], why_stop: Callable[[],
     return await task
 
 
-def warn_of_lost_errors(warn: Callable[[str], None]) -> None:
-    """Make the running event loop call ``warn`` once for each distinct error in a task that nothing awaits.
+def report_lost_errors(fail: Callable[[Exception], None], warn: Callable[[str], None]) -> None:
+    """Make the running event loop call ``fail`` with the error of a callback, or of a task that nothing awaits.
 
-    Without a warning, a run could hide them.
+    The run may lack what that task would have recorded. Other complaints of the loop, such as an answer that nothing
+    read, go to ``warn``, each once.
     """
     warned: set[str] = set()
 
@@ -64,8 +65,10 @@ def warn_of_lost_errors(warn: Callable[[str], None]) -> None:
         loop.default_exception_handler(context)  # prints the traceback
         error = context.get("exception")
         reason = describe(error)[0] if isinstance(error, Exception) else str(context.get("message"))
-        if reason not in warned:
+        if error and ("handle" in context or isinstance(context.get("future"), asyncio.Task)):
+            fail(QuorumquakeError(f"a background task of the harness failed: {reason}"))
+        elif reason not in warned:
             warned.add(reason)
-            warn(f"a background task of the harness failed: {reason}")
+            warn(f"the event loop of the harness reported: {reason}")
 
     asyncio.get_running_loop().set_exception_handler(on_lost_error)

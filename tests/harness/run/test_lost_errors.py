@@ -3,28 +3,38 @@
 import asyncio
 import gc
 
-from quorumquake.harness.run.tasks import warn_of_lost_errors
+from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.run.tasks import report_lost_errors
 
 
 async def fail():
     raise KeyError("id")
 
 
-def test_errors_that_nothing_waits_for_become_warnings(capfd):
-    warnings = []
+def lost_in(work):
+    failures, warnings = [], []
 
     async def main():
-        warn_of_lost_errors(warnings.append)
-        for _ in range(2):
-            tasks = {asyncio.create_task(fail())}
+        report_lost_errors(failures.append, warnings.append)
+        work(asyncio.get_running_loop())
+        for _ in range(3):
             await asyncio.sleep(0)
-            tasks.clear()
-            gc.collect()
-        asyncio.get_running_loop().call_soon({}.pop, 1)
-        await asyncio.sleep(0.01)
+        gc.collect()
 
     asyncio.run(main())
-    assert [warning.partition("; ")[0] for warning in warnings] == [
-        "a background task of the harness failed: internal error: KeyError: 'id'",
-        "a background task of the harness failed: internal error: KeyError: 1",
-    ]
+    return [describe(failure) for failure in failures], warnings
+
+
+def test_a_task_that_nothing_waits_for_fails_the_run():
+    [(reason, code)], warnings = lost_in(lambda loop: loop.create_task(fail()))
+    assert ("KeyError: 'id'" in reason, code, warnings) == (True, ExitCode.INTERNAL, [])
+
+
+def test_a_callback_fails_the_run():
+    [(reason, code)], _ = lost_in(lambda loop: loop.call_soon({}.pop, 1))
+    assert ("KeyError: 1" in reason, code) == (True, ExitCode.INTERNAL)
+
+
+def test_answers_that_nothing_read_are_one_warning():
+    failures, [warning] = lost_in(lambda loop: [loop.create_future().set_exception(OSError("gone")) for _ in "ab"])
+    assert (failures, "gone" in warning) == ([], True)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.run.tasks import warn_of_lost_errors
+from quorumquake.harness.run.tasks import report_lost_errors
 from quorumquake.harness.system.aio import shield
 
 
@@ -31,7 +31,7 @@ def test_an_error_that_its_owner_handles_is_no_warning_of_a_real_run():
     warnings = []
 
     async def main():
-        warn_of_lost_errors(warnings.append)
+        report_lost_errors(warnings.append, warnings.append)
         return await abandon_and_then_handle(shield)
 
     assert (asyncio.run(main()), warnings) == ("handled", [])
