@@ -466,6 +466,7 @@ class RunSpec(RunOptions):
             its fix then. None: those of this version of quorumquake.
         client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
+        named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
@@ -486,6 +487,7 @@ class RunSpec(RunOptions):
     has_auto_rate: bool = False
     only_reports: bool = False
     has_opening: bool = False
+    named_limits: tuple[str, ...] = ()
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:

@@ -51,6 +51,7 @@ _NAMES: Final = (
     "features.exits:ExitWatch",
     "lab.costs:LabCosts",  # before Live, which needs its ``watched_keys``
     "live.feature:Live",
+    "features.asked_setup:AskedSetup",  # after ReachWatch, whose counts it reads
     "features.written_faults:WrittenFaults",
     "features.library_blame:LibraryBlame",  # after the features that add verdicts
     "rules.feature:BrokenRules",  # after LibraryBlame, whose excuses are for anomalies of the history

@@ -18,6 +18,11 @@ SNAPSHOTS: Final = "snapshots-with-data"
 VERSIONS_COLLECTED: Final = "versions-collected"
 LOCKS_RESOLVED: Final = "locks-resolved"
 ENGINE_READS: Final = "engine-reads"  # is not among ``ROWS``, and has a count only if the in-memory engine has served
+# Likewise, the count of each of ``--small-limits`` that a store counts. The other limits change how it works anyway.
+LIMITS_MET: Final = frozendict(
+    (name, f"met-{name}")
+    for name in ("memory-locks", "write-queue", "bandwidth", "compactions", "load-splits", "raft-cache")
+)
 
 ROWS: Final = (
     ELECTIONS,

@@ -28,6 +28,7 @@ async def wait_for_spread(api: PdApi, options: DockerOptions, on_step: OnStep) -
 
     PD places the first replicas before all stores are up, and moves them later. The user's settings may forbid that,
     so the run begins in any case. ``replicas_in_zones`` counts the regions by what PD shows, such as ``2, 2, 1``.
+    ``crowded_zones`` counts for each zone the regions that still await a move, and would lose their majority with it.
     """
     labels = options.labels
     if not labels or not api.location_keys or options.has_rules:
@@ -40,10 +41,17 @@ async def wait_for_spread(api: PdApi, options: DockerOptions, on_step: OnStep) -
     found = await until_pd(ask, lambda now: all(_is_spread(region, now[0], now[2]) for region in now[1]), _SPREAD_S)
     if found is None or not labels.zone_key:
         return {}
-    stores, regions, _ = found
+    stores, regions, wanted = found
     level = labels.keys.index(labels.zone_key)
-    shares = (Counter(store.location[level] for store in region.on(stores)).most_common() for region in regions)
-    return {"replicas_in_zones": dict(Counter(", ".join(str(times) for _, times in share) for share in shares))}
+    shares: Counter[str] = Counter()
+    crowded: Counter[str] = Counter()
+    for region in regions:
+        share = Counter(store.location[level] for store in region.on(stores)).most_common()
+        shares[", ".join(str(times) for _, times in share)] += 1
+        if not _is_spread(region, stores, wanted):
+            voters = Counter(store.location[level] for store in region.on(stores) if store.id in region.voters)
+            crowded.update(zone for zone, times in voters.items() if 2 * times >= voters.total())
+    return {"replicas_in_zones": dict(shares), **({"crowded_zones": dict(crowded)} if crowded else {})}
 
 
 def _is_spread(region: PdRegion, stores: Sequence[StoreInfo], wanted: int) -> bool:

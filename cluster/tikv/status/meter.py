@@ -135,8 +135,9 @@ class StoreMeter:
         stores = self._stores.values()
         sums = {row: sum_known(store.count(row) for store in stores) for row in ROWS}
         counts = {row: found and -(-found // per_event(row, self._replicas)) for row, found in sums.items()}
-        if by_engine := sum_known(store.count(reach.ENGINE_READS) for store in stores):
-            counts[reach.ENGINE_READS] = by_engine
+        for row in (reach.ENGINE_READS, *reach.LIMITS_MET.values()):
+            if times := sum_known(store.count(row) for store in stores):
+                counts[row] = times
         if not any(store.processes for store in stores):
             return Reach(counts, "no store answered with its metrics")
         why = "the metrics of the stores lack the series" if None in counts.values() else ""

@@ -20,7 +20,9 @@ _NAMES: Final = (
     "process_start_time_seconds|tikv_(?:"
     "engine_event_total|engine_estimate_num_keys|snapshot_size_(?:bucket|count)|raftstore_admin_cmd_total"
     "|raftstore_raft_sent_message_total|raftstore_apply_value_size_(?:bucket|count)|scheduler_stage_total"
-    "|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum|snapshot_type_count)"
+    "|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum|snapshot_type_count"
+    "|in_memory_pessimistic_locking|scheduler_too_busy_total|(?:non_)?txn_command_throttle_time_total"
+    "|compact_range_cf_duration_seconds_count|load_base_split_event|raftstore_entry_fetches)"
 )
 _UNCOMPRESSED: Final = {"Accept-Encoding": "identity"}  # gzip would take CPU time from a store under load
 _OWN_KEYS: Final = 1  # in the column family of long values: the identity of the store
@@ -84,8 +86,21 @@ class MetricsPage:
                 for command in ("resolve_lock", "resolve_lock_lite")
             ),
             reach.ENGINE_READS: self._sum("tikv_snapshot_type_count", type="in_memory_engine"),
+            **{reach.LIMITS_MET[name]: times for name, times in self._limits_met().items()},
         }
         return {row: number for row, number in found.items() if number is not None}
+
+    def _limits_met(self) -> dict[str, int | None]:
+        """Count how often the store has met each of ``--small-limits``; for the bandwidth, in microseconds of delay."""
+        throttled = ("tikv_txn_command_throttle_time_total", "tikv_non_txn_command_throttle_time_total")
+        return {
+            "memory-locks": self._sum("tikv_in_memory_pessimistic_locking", result="full"),
+            "write-queue": self._sum("tikv_scheduler_too_busy_total"),
+            "bandwidth": reach.sum_known(map(self._sum, throttled)),
+            "compactions": self._sum("tikv_compact_range_cf_duration_seconds_count", cf="lock"),
+            "load-splits": self._sum("tikv_load_base_split_event", type="ready_to_split"),
+            "raft-cache": self._sum("tikv_raftstore_entry_fetches", type="miss"),
+        }
 
     def long_values_held(self) -> int | None:
         """Return the estimated number of large values in the store: the keys of its ``default`` column family.

@@ -124,7 +124,8 @@ def round_spec(order: RoundOrder) -> RunSpec:
         spec = _with_rare_client_kills(spec)
     # As in any run, only a nemesis that the user has named must have a verified fault.
     named = tuple(name for name in recipe.nemeses if name in given.get("nemesis", ()))
-    return dataclasses.replace(spec, named=named, accepted=order.accepted)
+    # One round may well miss a small limit, so none must meet it.
+    return dataclasses.replace(spec, named=named, named_limits=(), accepted=order.accepted)
 
 
 def _with_rare_client_kills(spec: RunSpec) -> RunSpec:

@@ -25,6 +25,7 @@ MAY_READ = (
     "harness/run/scenario.py:spec_to_repeat",
     "harness/cli/commands.py:_spec_for_replay",
     # A feature is made from a spec, and reads its own field.
+    "harness/features/asked_setup.py:AskedSetup._unmet_limits",
     "harness/features/extension.py:Extension.applies",
     "harness/features/known.py:",
     "harness/features/payment_rate.py:PaymentRate.notes",

@@ -11,6 +11,7 @@ from quorumquake.cluster.tikv.pd.api import PdRegion, StoreInfo
 from quorumquake.cluster.tikv.pd.placement import keep_apart
 from quorumquake.cluster.tikv.setup.store_labels import why_not_replaced
 from quorumquake.harness.config.deployment import Labels
+from quorumquake.harness.core.virtual_time import VirtualLoop
 
 
 def stores(*places):
@@ -81,3 +82,19 @@ def test_the_run_waits_until_pd_has_spread_the_replicas(at_first):
 def test_pd_replaces_a_store_only_if_its_isolation_level_leaves_a_place(zones, level, can):
     labels = Labels({f"kv{number}": {"zone": zone} for number, zone in enumerate(zones)}, ["zone"], level)
     assert (not why_not_replaced(labels, 3)) == can
+
+
+@pytest.mark.parametrize(
+    ("places", "crowded"), [(("a1", "a2", "b1", "c1"), {"a": 1}), (("a1", "a2", "b1"), None)], ids=["late", "two zones"]
+)
+def test_a_zone_is_crowded_only_if_pd_could_have_moved_a_replica_out(places, crowded):
+    api = SimpleNamespace(
+        location_keys=["zone", "host"],
+        regions=lambda: asyncio.sleep(0, [PdRegion(1, b"", b"", (1, 2, 3), 1, True, (1, 2, 3))]),
+        stores=lambda: asyncio.sleep(0, stores(*places)),
+        replicas=lambda: asyncio.sleep(0, 3),
+    )
+    options = SimpleNamespace(labels=Labels({}, api.location_keys, zone_key="zone"), has_rules=False)
+    assert (
+        VirtualLoop().run_until_complete(labelled.wait_for_spread(api, options, print)).get("crowded_zones") == crowded
+    )
