@@ -43,7 +43,11 @@ def files(tmp_path_factory):
     folder = tmp_path_factory.mktemp("compat")
     for name in ("files", "runs"):
         shutil.copytree(HERE / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
-    for packed in [*folder.glob("runs/*/*/*/*.gz"), *folder.glob("files/61a251f0/**/*.gz")]:
+    for packed in [
+        *folder.glob("runs/*/*/*/*.gz"),
+        *folder.glob("files/61a251f0/**/*.gz"),
+        *folder.glob("files/9445bb34/**/*.gz"),
+    ]:
         packed.with_suffix("").write_bytes(gzip.decompress(packed.read_bytes()))
         packed.unlink()
     return folder

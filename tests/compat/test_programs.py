@@ -9,7 +9,7 @@ import quorumquake
 from tests.compat.conftest import HERE, call
 
 QUICK = ("--time-limit", "10", "--seed", "3", "--nemesis", "partition", "--rate", "40")
-# The table "All names" in docs/reference/python.md of 36b23853.
+# The table "All names" in docs/python.md of 9445bb34.
 NAMES = """
 ABSENT Aborted Anomaly BUGS Bank Bug Capability CheckContext Checker Claim Client ClientFactory Clock Cluster
 CommitMode Context Coverage Cut Edge EnvironmentFailure Evidence ExitCode ExternalCluster FAIL FAULTS Facts Fault
@@ -21,7 +21,7 @@ Streams StrictSerializability Topology TotalBalance Transaction Txn TxnWorkload 
 Undecided Undetermined UsageError Validity Verdict WORKLOADS Workload WorkloadOption WriteConflict any_of assert_valid
 at_times clients connect dependency_graph draw_schedule each each_process fill interpret is_taken judge judge_file
 judge_run later limit make_spec mix on_nemesis phases plan_run record repeat run run_checks sequence simulate stagger
-time_limit until_ok write_report
+time_limit until_ok write_report lab Lab OrderFailed
 """
 
 
@@ -32,7 +32,7 @@ def test_each_name_in_the_manual_of_the_release_exists():
 @pytest.mark.long
 @pytest.mark.usefixtures("at_home")
 def test_a_program_works(tmp_path):
-    program = [sys.executable, HERE / "programs" / "release_36b23853.py", tmp_path]
+    program = [sys.executable, HERE / "programs" / "release_9445bb34.py", tmp_path]
     done = subprocess.run(program, capture_output=True, text=True, check=False, timeout=600)
     assert done.returncode == 0, done.stderr
 
