@@ -16,7 +16,7 @@ UV := uv==0.14.1
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts test-long long-servers long-others test-beds test-long-and-beds all-servers test-real bench docs site pictures wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts test-long long-servers long-others test-beds test-long-and-beds heavy-beds other-servers test-real bench docs site pictures wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
@@ -24,7 +24,7 @@ help:
 	@echo "make types      the types of all files; make test checks only changed ones"
 	@echo "make test-long  the longer tests: many seeds, real servers, Docker, Go"
 	@echo "make test-beds  those that need a special bed; BED=NAME chooses one"
-	@echo "make test-long-and-beds  both at once, as in CI, which is faster"
+	@echo "make test-long-and-beds  both, as in CI, which is faster"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"
@@ -90,15 +90,18 @@ scripts: node_modules/.package-lock.json
 	$(WITH_NODE) node_modules/.bin/biome check --error-on-warnings
 	$(WITH_NODE) node_modules/.bin/tsc
 
+# One part after the other: a test with real servers fails by chance if something heavy runs beside it.
 test-long: $(READY)
-	@$(MAKE) -j2 --keep-going long-servers scripts long-others
+	@$(MAKE) -j1 --keep-going scripts long-others long-servers
 
-# These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
+# These mostly wait, so there are more of them than cores.
+WITH_SERVERS := $(LONG) -n 4 --dist loadgroup
+
 long-servers: $(READY)
-	$(LONG) -n 4 --dist loadgroup -m 'servers and not testbed'
+	$(WITH_SERVERS) -m 'servers and not testbed'
 
 long-others: $(READY)
-	nice -n 5 $(LONG) -n auto $(BY_FILE) -m '(long or hypothesis) and not servers'
+	$(LONG) -n auto $(BY_FILE) -m '(long or hypothesis) and not servers'
 
 # tests/support/beds.py says which tests belong to each bed.
 BEDS := chromium compose dask kubernetes qemu remote-docker rust sql ssh wheel
@@ -108,13 +111,17 @@ test-beds: $(READY)
 		|| { echo "BED must be one of: $(BEDS)" >&2; exit 2; }
 	$(LONG) -n 3 --dist loadgroup -m "testbed$(if $(BED),(name='$(BED)'))"
 
-# The beds mostly wait, and long-others only computes. So one pytest runs all tests with servers, beside the rest.
-# long-others is the last one, because it can use every core when the servers have ended.
-test-long-and-beds: $(READY)
-	@$(MAKE) -j2 --keep-going all-servers scripts long-others
+# Most beds wait like the other tests with servers, so one pytest runs them together. The heavy ones keep a core busy.
+HEAVY := testbed(name='chromium') or testbed(name='qemu') or testbed(name='wheel')
 
-all-servers: $(READY)
-	$(LONG) -n 4 --dist loadgroup -m servers
+test-long-and-beds: $(READY)
+	@$(MAKE) -j1 --keep-going scripts long-others heavy-beds other-servers
+
+heavy-beds: $(READY)
+	$(LONG) -n 3 --dist loadgroup -m "$(HEAVY)"
+
+other-servers: $(READY)
+	$(WITH_SERVERS) -m "servers and not ($(HEAVY))"
 
 # It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/results.md#where-it-has-run.
 test-real: $(READY)

@@ -61,7 +61,7 @@ LISTS_LEAKS = pytest.mark.filterwarnings("always::pytest.PytestUnraisableExcepti
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Mark the tests with real servers. They mostly wait, so ``make test-long`` runs several beside the others."""
+    """Mark the tests with real servers. They mostly wait, so ``make test-long`` runs several at a time."""
     for item in items:
         if SERVERS.intersection(item.fixturenames) or item.get_closest_marker("testbed"):
             item.add_marker(pytest.mark.servers)
