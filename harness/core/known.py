@@ -1,12 +1,14 @@
 """Known bugs: those that a team has accepted for a while, and the findings that ship with quorumquake."""
 
 import re
+from collections.abc import Sequence
 from typing import Final, Literal
 
 import msgspec
 
 from quorumquake.harness.core.text import listed
 
+UNRELEASED: Final = "fixed, but not released"
 _BUG_REPORT: Final = re.compile(r"https?://\S+?/([^/\s]+)(?:/-)?/(?:issues|pull|merge_requests)/(\d+)(?:[/?#]\S*)?")
 # Different panics can have the same message, such as that of ``Option::unwrap``, so their places in the source remain.
 _VARYING: Final = re.compile(
@@ -60,6 +62,7 @@ class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
             if only the symptom is the same. ``regression`` if it matches, but the tested version may have the fix.
         read: the releases in whose source we have read its cause, as a phrase.
         fixed_in: the first version with the fix in each line of releases.
+        fixed_on: the upstream branches that have the fix, if no release has it yet.
     """
 
     id: str
@@ -69,6 +72,12 @@ class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
     relation: Literal["matches", "resembles", "regression"]
     read: str = ""
     fixed_in: tuple[str, ...] = ()
+    fixed_on: tuple[str, ...] = ()
+
+    @property
+    def fix(self) -> str:
+        """Where the bug is fixed, as ``fix_words`` says it."""
+        return fix_words(self.fixed_in, self.fixed_on)
 
     @property
     def whereabouts(self) -> str:
@@ -82,7 +91,7 @@ class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
         """A short phrase for lists, such as ``resembles tikv#18117, fixed in v7.5.6 and v8.5.2``."""
         verb = {"matches": "is", "resembles": "resembles", "regression": "may be a regression of"}[self.relation]
         name = self.id if (label := link_label(self.link)) == self.link else label
-        return f"{verb} {name}, " + (f"fixed in {listed(self.fixed_in)}" if self.fixed_in else "no fix known")
+        return f"{verb} {name}, {UNRELEASED if self.fixed_on else self.fix or 'no fix known'}"
 
     @property
     def sentence(self) -> str:
@@ -92,13 +101,20 @@ class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
     def sentence_on(self, subject: str) -> str:
         """Return ``sentence`` with another subject, such as ``The anomaly false-failure``."""
         bug = f'"{self.title}" ({self.link}){self.whereabouts}'
-        fix = f" It is fixed in {listed(self.fixed_in)}." if self.fixed_in else ""
+        fix = f" It is {self.fix}." if self.fix else ""
         if self.relation == "matches":
             return f"{subject} is the known bug {bug}.{fix}"
         if self.relation == "regression":
             return f"{subject} counts as new and may be a regression: it matches {bug}, but that bug has a fix.{fix}"
         doubt = "The same cause is not proved, so this one counts as new."
         return f"{subject} resembles the known bug {bug}.{fix} {doubt}"
+
+
+def fix_words(releases: Sequence[str], branches: Sequence[str]) -> str:
+    """Name the releases that have a fix, or else the branches that have it; empty if we know no fix."""
+    if releases:
+        return f"fixed in {listed(releases)}"
+    return f"fixed on {listed(branches)}, but not released" if branches else ""
 
 
 def link_label(link: str) -> str:

@@ -1,4 +1,4 @@
-"""What a build of TiKV or PD is known to have: serious bugs that patch releases fix, and our open findings.
+"""What a build of TiKV or PD is known to have: bugs that upstream has fixed later, and our findings.
 
 This only informs. No verdict rests on it, and no entry excuses an anomaly.
 """
@@ -12,6 +12,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from quorumquake.harness.core.known import fix_words
 from quorumquake.harness.records.shipped import ShippedFinding, is_before, numbers_of, shipped_findings
 
 Server = Literal["TiKV", "PD"]
@@ -28,15 +29,17 @@ class ReleaseBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         issue: its number in the tracker of the component.
         fixed_in: the first release with the fix in each line. A line without an entry has the fix only if it is newer
             than all entries.
+        fixed_on: instead of ``fixed_in``, the upstream branches that have the fix, if no release has it yet.
         since: the first release with the bug, in the same form; none if we do not know it.
         not_before: instead of ``since``, the first release that can have the bug.
     """
 
     component: Server
     issue: int
-    harm: Literal["lost data", "wrong data", "crash"]
+    harm: Literal["lost data", "wrong data", "crash", "stall"]
     title: str
-    fixed_in: tuple[str, ...]
+    fixed_in: tuple[str, ...] = ()
+    fixed_on: tuple[str, ...] = ()
     since: tuple[str, ...] = ()
     not_before: tuple[str, ...] = ()
 
@@ -46,7 +49,7 @@ class BugList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     Attributes:
         sources: what was read, as a phrase.
-        commits: for each release that the list covers, the beginning of its commit's hash; empty if we do not know it.
+        commits: for each release that the list covers, the beginning of its commit's hash.
     """
 
     dated: dt.date
@@ -117,7 +120,8 @@ class KnownBug(msgspec.Struct, frozen=True):
     Attributes:
         link: the upstream report, or else the bug's row in docs/findings.md.
         is_certain: whether the build has it. Otherwise it may have it.
-        fixed_in: the first later release with the fix; empty for an open finding of ours.
+        fixed_in: the first later release with the fix; empty for an open bug, which no release fixes.
+        fixed_on: for an open bug, the upstream branches that have the fix.
     """
 
     component: Server
@@ -126,6 +130,12 @@ class KnownBug(msgspec.Struct, frozen=True):
     link: str
     is_certain: bool
     fixed_in: str = ""
+    fixed_on: tuple[str, ...] = ()
+
+    @property
+    def fix(self) -> str:
+        """Where the bug is fixed, as ``fix_words`` says it."""
+        return fix_words([self.fixed_in] if self.fixed_in else [], self.fixed_on)
 
 
 def known_bugs(builds: Sequence[Build]) -> list[KnownBug]:
@@ -148,9 +158,9 @@ def newest_patch(build: Build) -> str:
     return max([release for release in releases if _line(release) == _line(build.version)] or releases, key=numbers_of)
 
 
-def _rank(bug: KnownBug) -> tuple[bool, bool, int]:
+def _rank(bug: KnownBug) -> tuple[bool, bool, bool, int]:
     gravity = _GRAVEST_FIRST.index(bug.harm) if bug.harm in _GRAVEST_FIRST else len(_GRAVEST_FIRST)
-    return not bug.is_certain, not bug.fixed_in, gravity
+    return not bug.is_certain, not bug.fixed_in, not bug.fixed_on, gravity
 
 
 def _line(version: str) -> tuple[int, ...]:
@@ -161,16 +171,33 @@ def _bugs_of(build: Build) -> Iterator[KnownBug]:
     server = build.component
     for bug in bug_list().bugs:
         is_old_enough = not is_before(build.version, bug.since or bug.not_before)
-        if bug.component == server and is_old_enough and _may_lack_fix(build, bug.fixed_in):
-            is_certain = build.is_release and bool(bug.since)
-            link = f"{_TRACKERS[server]}{bug.issue}"
-            yield KnownBug(server, bug.title, bug.harm, link, is_certain, _next_fix(build, bug.fixed_in))
+        if bug.component == server and is_old_enough and _may_lack_fix(build, bug):
+            # The newest release of a branch has the bugs that the branch has fixed since.
+            is_known = bool(bug.since) or (_branch(build) in bug.fixed_on and build.name == newest_patch(build))
+            link, fix = f"{_TRACKERS[server]}{bug.issue}", _next_fix(build, bug.fixed_in)
+            yield KnownBug(server, bug.title, bug.harm, link, build.is_release and is_known, fix, bug.fixed_on)
     for finding in shipped_findings().values():
-        if finding.component == server and not finding.fixed_in and not is_before(build.version, finding.since):
-            yield KnownBug(server, finding.title, finding.harm or "", finding.link, _has_finding(build, finding))
+        is_open = not finding.fixed_in and not _follows_fix_on_branch(build, finding.fixed_on)
+        if finding.component == server and is_open and not is_before(build.version, finding.since):
+            is_certain = _has_finding(build, finding)
+            yield KnownBug(server, finding.title, finding.harm or "", finding.link, is_certain, "", finding.fixed_on)
 
 
-def _may_lack_fix(build: Build, fixed_in: Sequence[str]) -> bool:
+def _branch(build: Build) -> str:
+    return "release-" + ".".join(map(str, _line(build.version)))
+
+
+def _follows_fix_on_branch(build: Build, fixed_on: Sequence[str]) -> bool:
+    """Return whether a build comes from a patch release that is newer than the list, on a branch that has the fix."""
+    if _branch(build) not in fixed_on:
+        return False
+    patches_ahead = numbers_of(build.version)[2] - numbers_of(newest_patch(build))[2]
+    return patches_ahead > (1 if build.may_precede_release else 0)
+
+
+def _may_lack_fix(build: Build, bug: ReleaseBug) -> bool:
+    if not (fixed_in := bug.fixed_in):
+        return not _follows_fix_on_branch(build, bug.fixed_on)
     tested, fixes = numbers_of(build.version), list(map(numbers_of, fixed_in))
     if not tested or is_before(build.version, fixed_in):
         return True
@@ -183,7 +210,7 @@ def _may_lack_fix(build: Build, fixed_in: Sequence[str]) -> bool:
 
 def _next_fix(build: Build, fixed_in: Sequence[str]) -> str:
     in_line = [release for release in fixed_in if _line(release) == _line(build.version)]
-    return max(in_line or fixed_in, key=numbers_of)
+    return max(in_line or fixed_in, key=numbers_of, default="")
 
 
 def _has_finding(build: Build, finding: ShippedFinding) -> bool:

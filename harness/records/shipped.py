@@ -63,6 +63,8 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         since: the first version with the bug in each line of releases; none if it is older than all that we support,
             or if we do not know. A line without an entry has the bug if it is newer than all entries.
         fixed_in: the first version with the fix, in the same form.
+        fixed_on: the upstream branches that have the fix, if no release has it yet. It changes no verdict, because the
+            version of a branch's build does not tell whether it has the fix.
         symptom: how it shows in a run; None if no run can show it, or only in a way that many bugs share.
     """
 
@@ -81,6 +83,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     remark: str = "none found"
     since: tuple[str, ...] = ()
     fixed_in: tuple[str, ...] = ()
+    fixed_on: tuple[str, ...] = ()
     symptom: Symptom | None = None
 
     @property
@@ -129,7 +132,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def _label(self, relation: Literal["matches", "resembles", "regression"]) -> Recognition:
         seen, read = (f"{self.component} {phrase}" if phrase else "" for phrase in (self.versions, self.read))
-        return Recognition(self.id, self.title, self.link, seen, relation, read, self.fixed_in)
+        return Recognition(self.id, self.title, self.link, seen, relation, read, self.fixed_in, self.fixed_on)
 
 
 @cache

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.text import count, listed, printable, upper_first
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.records.results import AcceptedAnomaly
 
 LONGEST_EXAMPLE: Final = 600  # characters of an explanation
@@ -41,8 +41,8 @@ class KnownEntry(msgspec.Struct):
             return f"{found}, accepted until {self.entry.until}"
         link = "" if self.entry.link == self.entry.label else f" ({self.entry.link})"
         seen = self.shipped.whereabouts if self.shipped else ""
-        if self.shipped and self.shipped.fixed_in:
-            seen += f"; it is fixed in {listed(self.shipped.fixed_in)}"
+        if self.shipped and self.shipped.fix:
+            seen += f"; it is {self.shipped.fix}"
         return printable(f'{found}, accepted by --only-new as "{self.entry.text}"{link}{seen}', LONGEST_EXAMPLE)
 
     def warning(self) -> str:

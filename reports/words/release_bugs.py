@@ -9,7 +9,7 @@ import msgspec
 from quorumquake.harness.config.image_names import LOCAL_TAG, split_image
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.known import link_label
+from quorumquake.harness.core.known import UNRELEASED, link_label
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
@@ -77,7 +77,8 @@ def described_builds(description: Any) -> list[Build]:
 def bugs_line(builds: Sequence[Build]) -> str:
     """Count the known bugs of these builds in one line, and name the newest patch; empty without builds.
 
-    The line never has a zero, which would read as "no bugs".
+    If no upgrade would mend a bug, the line counts the fixes that wait for a release instead. It never has a zero,
+    which would read as "no bugs".
     """
     if not builds:
         return ""
@@ -87,7 +88,10 @@ def bugs_line(builds: Sequence[Build]) -> str:
         counted = f"has {_counts(certain)}" + (f"; may have {len(possible)} more" if possible else "")
     else:
         counted = f"may have {_counts(possible)}" if possible else "may have bugs that we do not list"
-    return f"{counted}; newest known patch {newest_patch(builds[0])}"
+    newest, waiting = newest_patch(builds[0]), sum(bool(bug.fixed_on) for bug in bugs)
+    if waiting and builds[0].name == newest and not any(bug.fixed_in for bug in bugs):
+        return f"{counted}; {waiting} {UNRELEASED}"
+    return f"{counted}; newest known patch {newest}"
 
 
 def named_bugs_line(builds: Sequence[Build]) -> str:
@@ -108,8 +112,9 @@ def _counts(bugs: Sequence[KnownBug]) -> str:
 def method_words() -> str:
     """Say which bugs the shipped list has, and how far it can be trusted."""
     return (
-        "Serious bugs lose data, give wrong data or crash a server, and a patch release fixes them. Open ones are our "
-        "findings; we have looked for them in only a few releases. "
+        "Serious bugs lose data, give wrong data or crash a server, and a patch release fixes them. No release fixes "
+        "the open ones: upstream has fixed some on a branch, and the others are our findings, for which we have looked "
+        "in only a few releases. "
         f"The list is of {bug_list().dated}, model-labelled from {bug_list().sources}, and not complete. "
         "Many bugs need a certain feature. None of them changes the verdict."
     )

@@ -22,7 +22,7 @@ from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_hea
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
-from quorumquake.harness.core.known import link_label
+from quorumquake.harness.core.known import fix_words, link_label
 from quorumquake.harness.explore.rounds.deep_run import round_spec
 from quorumquake.harness.explore.rounds.draw import draw_sample
 from quorumquake.harness.explore.rounds.left_out import TRIGGERS
@@ -254,7 +254,8 @@ FORMER_ANCHORS = {
 
 def finding_row(finding: ShippedFinding) -> tuple[str, ...]:
     anchors = "".join(f'<a id="{name}"></a>' for name in (finding.section, FORMER_ANCHORS.get(finding.id)) if name)
-    return f"{anchors}[{finding.title}](findings/{finding.id}.md)", finding.harm, under_only_new(finding)
+    state = fix_words(finding.fixed_in, finding.fixed_on) or "no fix known"
+    return f"{anchors}[{finding.title}](findings/{finding.id}.md)", finding.harm, state, under_only_new(finding)
 
 
 def findings() -> str:
@@ -262,7 +263,7 @@ def findings() -> str:
     seen = [each for each in shipped_findings().values() if each.seen]
     seen.sort(key=lambda each: get_args(Harm).index(each.harm))
     rows = {owner: [finding_row(each) for each in seen if each.component == owner] for owner in get_args(Component)}
-    head = ("finding", "harm", "`--only-new`")
+    head = ("finding", "harm", "state", "`--only-new`")
     return "\n".join(f"## In {owner}\n\n{table(head, own)}" for owner, own in rows.items() if own)
 
 

@@ -6,6 +6,7 @@ from typing import get_args
 
 import pytest
 
+from quorumquake.harness.core.known import fix_words
 from quorumquake.harness.records.shipped import Harm, shipped_findings
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -102,6 +103,8 @@ def test_a_page_agrees_with_the_shipped_list(finding):
     assert [each for each in (*finding.seen, *finding.servers) if each not in facts["Seen on"]] == []
     assert facts.get("By the source also in", "").startswith(finding.read)
     assert (finding.report or "none ") in facts["Upstream report"]
+    assert [link for link in finding.further_reports if link not in facts["Upstream report"]] == []
+    assert facts.get("State", "").partition(". ")[0] == fix_words(finding.fixed_in, finding.fixed_on)
     assert "\n## Cause\n" in page_of(finding)
 
 

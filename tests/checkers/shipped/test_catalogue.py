@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import anomaly_names
+from quorumquake.harness.core.known import UNRELEASED
 from quorumquake.harness.records.shipped import shipped_findings
 
 FINDING = shipped_findings()["late-lock-panic"]
@@ -47,6 +48,14 @@ def test_an_entry_is_complete(finding):
     assert set(finding.symptom.anomalies if finding.symptom else ()) <= set(anomaly_names())
     for fix in (*finding.since, *finding.fixed_in):  # it must be readable as a version
         assert replace(finding, since=(), fixed_in=(fix,)).affects("0.0.0")
+
+
+@pytest.mark.parametrize("version", ["8.5.8", "8.5.9", "9.0.0-beta.2", "master"])
+def test_an_unreleased_fix_is_named_and_changes_no_verdict(version):
+    label = replace(FINDING, fixed_on=("release-8.5",)).match([version])
+    assert label.relation == "matches"
+    assert "release-8.5" in label.sentence
+    assert UNRELEASED in label.brief
 
 
 SUPPORTED = [

@@ -81,7 +81,56 @@ def test_open_findings(version, finding, expected):
 def test_the_bugs_of_ingests_have_a_fix_in_the_line_of_7_5():
     mended = only_in([Build("TiKV", "7.5.7")], [Build("TiKV", "7.5.8", (OTHER,), "v7.5.8", is_published=True)])
     assert {bug.link.rpartition("/")[2]: bug.fixed_in for bug in mended} == {"18671": "v7.5.8", "19891": "v7.5.8"}
-    assert not Build("TiKV", "7.5.8", (OTHER,)).is_release  # the list lacks its commit
+
+
+@pytest.mark.parametrize(("component", "commit"), [("TiKV", "69667e5b7c2"), ("PD", "c8d0077cfd3")])
+def test_only_the_commit_of_its_tag_is_v7_5_8(component, commit):
+    assert [Build(component, "7.5.8", (each,)).is_release for each in (commit, OTHER)] == [True, False]
+
+
+ON_BRANCH, ON_MASTER = ("release-8.5", "master"), ("master",)
+
+
+def test_v8_5_8_has_the_bugs_whose_fixes_wait_for_a_release():
+    bugs = known_bugs([Build("TiKV", "8.5.8", (OF_858,)), Build("PD", "v8.5.8")])
+    states = {int(bug.link.rpartition("/")[2]): bug.fixed_on for bug in bugs if bug.is_certain and "://" in bug.link}
+    expected = dict.fromkeys((19897, 20117, 20455, 20502, 20503), ON_BRANCH) | {20000: ON_MASTER, 11596: ON_MASTER}
+    assert states.items() >= (expected | {20561: ()}).items()
+    assert not any(bug.fixed_in for bug in bugs)
+
+
+UNRELEASED = {  # a listed bug whose beginning we do not know, a finding, and a bug that only master has fixed
+    "newest patch": (Build("TiKV", "8.5.8"), [HAS, HAS, HAS]),
+    "older patch": (Build("TiKV", "8.5.6"), [MAY_HAVE, HAS, HAS]),
+    "newest patch of another line": (Build("TiKV", "7.5.8"), [MAY_HAVE, LACKS, HAS]),
+    "hotfix": (Build("TiKV", "8.5.8", (OTHER,), "v8.5.8-20270101-784eac0"), [MAY_HAVE] * 3),
+    "branch": (Build("TiKV", "8.5.9", (OTHER,)), [MAY_HAVE] * 3),
+    "next patch": (Build("TiKV", "8.5.9", (OTHER,), "v8.5.9", is_published=True), [LACKS, LACKS, MAY_HAVE]),
+    "branch after the next patch": (Build("TiKV", "8.5.10", (OTHER,)), [LACKS, LACKS, MAY_HAVE]),
+    "next patch of another line": (
+        Build("TiKV", "8.1.3", (), "v8.1.3", is_published=True),
+        [MAY_HAVE, LACKS, MAY_HAVE],
+    ),
+    "nightly": (Build("TiKV", "9.0.0-beta.2"), [MAY_HAVE] * 3),
+    "no version": (Build("TiKV", ""), [MAY_HAVE] * 3),
+}
+
+
+@pytest.mark.parametrize(("build", "expected"), UNRELEASED.values(), ids=UNRELEASED)
+def test_only_a_later_release_of_its_branch_has_an_unreleased_fix(build, expected):
+    assert [standing(build, issue) for issue in (20502, 20117, 20207)] == expected
+
+
+def test_no_upgrade_between_listed_releases_mends_a_bug_whose_fix_is_unreleased():
+    releases = [[Build("TiKV", release)] for release in bug_list().commits["TiKV"]]
+    assert [bug for old in releases for bug in only_in(old, releases[-1]) if bug.fixed_on] == []
+
+
+def test_a_fix_is_either_released_or_on_known_branches():
+    findings = [each for each in shipped_findings().values() if each.component in bug_list().commits]
+    for bug in (*bug_list().bugs, *findings):
+        assert not (bug.fixed_in and bug.fixed_on), bug.title
+        assert set(bug.fixed_on) <= {"release-7.5", "release-8.1", "release-8.5", "master"}, bug.title
 
 
 def test_an_upgrade_can_mend_one_bug_and_bring_another():
@@ -96,9 +145,9 @@ def test_the_newest_patch_is_that_of_the_line(version, newest):
 
 
 @pytest.mark.parametrize("bug", bug_list().bugs, ids=lambda bug: f"{bug.component}-{bug.issue}")
-def test_each_entry_has_a_patch_with_the_fix_and_a_release_with_the_bug(bug):
+def test_each_entry_has_a_fix_and_a_release_with_the_bug(bug):
     releases = bug_list().commits[bug.component]
-    assert any(release in releases and numbers_of(release)[2] for release in bug.fixed_in)
+    assert bug.fixed_on or any(release in releases and numbers_of(release)[2] for release in bug.fixed_in)
     assert any(standing(Build(bug.component, release), bug.title) is not LACKS for release in releases)
 
 

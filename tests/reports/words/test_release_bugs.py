@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.known import UNRELEASED
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, bug_list
 from quorumquake.reports.campaigns.ci_output import annotate_github
@@ -60,6 +61,25 @@ def test_the_line_fits_and_never_says_that_there_are_no_bugs(version):
     assert len(line) <= COLUMNS - MARGIN
     assert "may have" in line
     assert not {"0", "no", "none"} & set(line.split())
+
+
+@pytest.mark.parametrize(
+    ("tikv", "pd", "counts_unreleased"),
+    [("8.5.8", "8.5.8", True), ("8.5.7", "8.5.8", False), ("8.5.8", "8.5.1", False), ("8.5.9", "8.5.9", False)],
+)
+def test_the_line_counts_unreleased_fixes_if_no_upgrade_would_help(tikv, pd, counts_unreleased):
+    line = bugs_line([Build("TiKV", tikv), Build("PD", pd)])
+    assert (UNRELEASED in line, "v8.5.8" in line) == (counts_unreleased, not counts_unreleased)
+
+
+@pytest.mark.long
+def test_the_report_of_v8_5_8_shows_the_branches_of_an_unreleased_fix_and_stays_valid(tmp_path):
+    folder = recorded(tmp_path, "v8.5.8")
+    assert quorumquake("report", folder.path).returncode == ExitCode.VALID
+    certain = folder.report.read_text().partition("<h3>It has</h3>")[2].partition("</table>")[0]
+    for issue in (19897, 20117, 20455, 20502, 20503):
+        (row,) = (row for row in certain.split("<tr>") if f"/issues/{issue}" in row)
+        assert "release-8.5" in row
 
 
 def test_pd_counts_by_its_own_version(tmp_path):
