@@ -284,6 +284,11 @@ def takes_stores_away(names: Iterable[str]) -> bool:
     return any(fault.recovery_ms and not kind_row(fault.kind).spares_servers for fault in faults)
 
 
+def changes_clocks(names: Iterable[str]) -> bool:
+    """Return whether a fault of these nemeses changes a server's clocks."""
+    return any(set(fault.needs) & set(FAULT_ABILITIES["clocks"]) for name in names for fault in NEMESES[name].faults)
+
+
 def beyond_assumptions(kind: str) -> bool:
     """Whether faults of this kind exceed what TiKV promises to survive."""
     return kind in FAULTS and FAULTS[kind].beyond_assumptions

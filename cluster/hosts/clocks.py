@@ -1,12 +1,19 @@
 """The ability ``Clocks`` for servers that are processes of this machine."""
 
+import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.servers import Servers
-from quorumquake.cluster.linux.clock.clocks import ProcessClocks, has_true_clocks
+from quorumquake.cluster.hosts.servers import Server, Servers
+from quorumquake.cluster.linux.clock.change import require_our_time
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks, why_no_clocks
+from quorumquake.cluster.linux.clock.tracer import Tracer
+from quorumquake.cluster.linux.process import ProcessEnded
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import all_of
 
 TRUE_MS: Final = 1.0  # a clock that is off by less counts as true
 HARMLESS_MS: Final = 1000.0  # what a drift may have left on a monotonic clock, which is returning to true time
@@ -20,6 +27,7 @@ class ServerClocks:
     Args:
         servers: the servers.
         witness: gets a node and the offset of its wall clock, and returns further measurements of that skew.
+        tracer: stops the servers for a change; by default this process does.
 
     Attributes:
         traceable: gets a node, and returns a context within which all threads of its server can be stopped.
@@ -27,14 +35,41 @@ class ServerClocks:
 
     restart_resets_clocks = True
 
-    def __init__(self, servers: Servers, witness: Witness | None = None) -> None:
+    def __init__(self, servers: Servers, witness: Witness | None = None, tracer: Tracer | None = None) -> None:
         self._servers = servers
         self._witness = witness
-        self._clocks = ProcessClocks()
+        self._clocks = ProcessClocks(tracer)
+        self._tracer = self._clocks.tracer
         self.traceable: Callable[[str], AbstractAsyncContextManager[None]] = lambda _: nullcontext()
         self.capability = self._clocks.capability
         self._steps: dict[str, tuple[int, int]] = {}  # by node: the process that was stepped, and by how many ns
         servers.on_end = self._forget
+
+    async def prepare(self) -> None:
+        """Get ready for the running servers before a run, so that its first fault begins on time.
+
+        Raises:
+            EnvironmentFailure: the plan may have clock faults, but a server cannot.
+        """
+
+        async def prepare(server: Server) -> None:
+            try:
+                if pid := (await server.state()).pid:
+                    require_our_time(pid)
+                    with contextlib.suppress(ProcessEnded):  # the run reports that
+                        await asyncio.to_thread(self._tracer.reach, server.name, pid)
+            except EnvironmentFailure as failure:
+                remedy = "run without clock faults, as with --nemesis all,-clock"
+                raise EnvironmentFailure(
+                    f"{server.name} cannot have clock faults, because {failure}: {remedy}"
+                ) from None
+
+        if self.capability().available:
+            await all_of(map(prepare, self._servers))
+
+    async def close(self) -> None:
+        """Release the tracer's helpers. The clocks stay as they are."""
+        await asyncio.to_thread(self._tracer.close)
 
     def _forget(self, pid: int) -> None:
         """Forget the clock changes of a process that has ended. The server's next process has true time."""
@@ -89,7 +124,8 @@ class ServerClocks:
             undone: whether the change removes a fault: then it is verified if there is no process.
         """
         server = self._servers[node]
-        state = await server.state()
+        while (state := await server.state()).pid and await asyncio.to_thread(self._tracer.reach, node, state.pid):
+            pass  # the server may have been frozen or restarted meanwhile
         if state.status == "dead":
             return Evidence(undone, {"state": "dead"})
         if state.status != "paused":
@@ -105,20 +141,28 @@ class ServerClocks:
 
     async def correct(self, node: str, pid: int) -> None:
         """Return the clocks of a running server to true time, whoever has changed them."""
-        if await self.errors(pid):
+        if await self.errors(node, pid):
             await self._clocks.drift(pid, 0)
             await self._clocks.skew(pid, 0)
-            if await self.errors(pid):
+            if await self.errors(node, pid):
                 await self._restart(node)
 
-    async def errors(self, pid: int, least_ms: float = TRUE_MS) -> dict[str, float]:
-        """Map ``wall`` and ``monotonic`` to that clock's error in ms, if the process has one of at least ``least_ms``.
+    async def errors(self, node: str, pid: int, least_ms: float = TRUE_MS) -> dict[str, float]:
+        """Map ``wall`` and ``monotonic`` to that clock's error in ms, if the server has one of at least ``least_ms``.
 
-        The result is empty if clock faults are unavailable, for example without root.
+        The result is empty if clock faults are unavailable on this machine.
 
         Measuring a clock stops the process, so processes with true clocks are left out.
         """
-        if not self.capability().available or has_true_clocks(pid):
+        if why_no_clocks():
+            return {}
+        try:
+            await asyncio.to_thread(self._tracer.reach, node, pid)
+            if await asyncio.to_thread(self._tracer.has_true_clocks, pid):
+                return {}
+        except EnvironmentFailure:
+            if self.capability().available:
+                raise
             return {}
         measured = (await self._clocks.look(pid)).measured
         errors = {clock: float(measured[f"{clock}_ms"]) for clock in ("wall", "monotonic")}

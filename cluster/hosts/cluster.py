@@ -19,13 +19,13 @@ from quorumquake.cluster.hosts.clocks import TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host, ServerProfile
-from quorumquake.cluster.hosts.servers import Servers
+from quorumquake.cluster.hosts.servers import Server, Servers
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.linux.network_tools import TryCommands
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.system.aio import run_in_real_time
+from quorumquake.harness.system.aio import all_of, run_in_real_time
 
 
 class HostCluster:
@@ -124,14 +124,17 @@ class HostCluster:
         """
         on_disks = await self.disks.residue() if self.disks else []
         found = [*await self.networks.residue(), *on_disks]
-        for server in self.servers:
+
+        async def of_server(server: Server) -> list[str]:
             state = await server.state()
             if state.status != "running":
-                found.append(f"{server.name} is {state.status}")
-            elif self.clocks is not None and not on_disks:  # a server that waits for its disk cannot be traced
-                errors = await self.clocks.errors(state.pid, least_ms)
-                found += [f"the {clock} clock of {server.name} is off by {ms:g} ms" for clock, ms in errors.items()]
-        return found
+                return [f"{server.name} is {state.status}"]
+            if self.clocks is None or on_disks:  # a server that waits for its disk cannot be traced
+                return []
+            errors = await self.clocks.errors(server.name, state.pid, least_ms)
+            return [f"the {clock} clock of {server.name} is off by {ms:g} ms" for clock, ms in errors.items()]
+
+        return found + [sentence for each in await all_of(map(of_server, self.servers)) for sentence in each]
 
     async def heal(self) -> list[str]:
         """Remove all faults, including those of other programs; return one sentence for each failure."""

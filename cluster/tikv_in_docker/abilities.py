@@ -20,6 +20,7 @@ from quorumquake.cluster.hosts.clocks import TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.trials import tracer_for
 from quorumquake.cluster.hosts.slow_servers import SlowServers
 from quorumquake.cluster.hosts.threads import ServerThreads
 from quorumquake.cluster.linux.delays import Delays
@@ -63,7 +64,9 @@ class ClusterWithAbilities(ContainerCluster):
         shares_machine: bool,
     ) -> None:
         super().__init__(engine, layout, origin, client, next_release, shares_machine=shares_machine)
-        self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
+        if shares_machine:
+            tracer = tracer_for(engine, lambda node: self.hosts[node].container)
+            self.clocks = ServerClocks(self.servers, self.witness_skew, tracer)
         if layout.options.disks:
             self.disks = ServerDisks(
                 self.servers,

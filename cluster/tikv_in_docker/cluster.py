@@ -48,6 +48,7 @@ class DockerCluster(ClusterWithAbilities):
 
     Attributes:
         needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
+        needs_clocks: whether ``start`` gets ready for clock faults, and refuses servers that cannot have them.
     """
 
     name = "docker"
@@ -65,6 +66,7 @@ class DockerCluster(ClusterWithAbilities):
     ) -> None:
         super().__init__(engine, layout, origin, client, next_release, shares_machine=shares_machine)
         self.needs_failpoints = False
+        self.needs_clocks = False
         self._lock: socket.socket | remote.RemoteLock | None = None
         self._runner: asyncio.Runner | None = None  # within ``postpone_stop``
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
@@ -191,10 +193,7 @@ class DockerCluster(ClusterWithAbilities):
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
         await self._verify_set()
         self.facts |= await wait_for_spread(self.api, self.layout.options, on_step)
-        if self.needs_failpoints:
-            await self.failpoints.require(self.layout.image("tikv"))
-        if self.disks:
-            await self.disks.sync()
+        await self._prepare_faults()
         self.facts |= await self._image_ids()
         self.facts["machine"] = await asyncio.to_thread(locality.describe_machine, self._engine, self.shares_machine)
         if self._origin == "for a run":
@@ -202,6 +201,14 @@ class DockerCluster(ClusterWithAbilities):
             self.facts["has_failpoints"] = await self.failpoints.exist()
         if self.zoned:
             self.facts |= await self.zoned.begin(on_step)
+
+    async def _prepare_faults(self) -> None:
+        if self.needs_failpoints:
+            await self.failpoints.require(self.layout.image("tikv"))
+        if self.needs_clocks and self.clocks:
+            await self.clocks.prepare()
+        if self.disks:
+            await self.disks.sync()
 
     async def _create(self, on_step: OnStep) -> None:
         layout = self.layout
@@ -281,6 +288,8 @@ class DockerCluster(ClusterWithAbilities):
         """
         await self.relay.close()
         self.backups.close()
+        if self.clocks:
+            await self.clocks.close()
         await asyncio.gather(*(host.close() for host in self.hosts.values()))
         if self._remote:
             await asyncio.to_thread(self._remote.disconnect)

@@ -16,8 +16,8 @@ from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec
 from quorumquake.cluster.hosts.docker.logs import ContainerLogs
 from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
-from quorumquake.cluster.hosts.docker.network_trial import network_trial
 from quorumquake.cluster.hosts.docker.objects import BACKUP_FOLDER, folder_of
+from quorumquake.cluster.hosts.docker.trials import network_trial
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
 from quorumquake.cluster.tikv.arrangement import Arrangement
 from quorumquake.cluster.tikv.cluster import TikvCluster

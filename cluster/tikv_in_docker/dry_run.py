@@ -12,13 +12,13 @@ from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library
 
 ASSUMED: Final = (
-    "no Docker engine answers, so this plan assumes one on this machine, with all faults of the network and enough "
+    "no Docker engine answers, so this plan assumes one on this machine, with working helper containers and enough "
     "open files and space; on another machine, the same seed may get other faults"
 )
 
 
 class AssumedDockerCluster(DockerCluster):
-    """Has the nodes and the capabilities that ``ASSUMED`` describes. Clocks and disks depend on the user's rights.
+    """Has the nodes and the capabilities that ``ASSUMED`` describes. Disks depend on the user's rights.
 
     The arguments are those of ``DockerCluster.new``.
     """

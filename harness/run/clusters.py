@@ -43,6 +43,7 @@ from quorumquake.nemesis.registry import (
     ALL,
     NEMESES,
     SETS,
+    changes_clocks,
     takes_stores_away,
 )
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
@@ -182,6 +183,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
+    cluster.needs_clocks = changes_clocks(options.nemesis)
     cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in of_checks
     cluster.keeps_drift = options.faults is not None or bool(options.rows)
     return cluster.in_zones(zones)

@@ -3,6 +3,7 @@
 import os
 import shutil
 from collections import Counter
+from pathlib import Path
 from typing import NoReturn
 
 import pytest
@@ -35,6 +36,14 @@ def need_program(name: str, package: str = "", path: str | None = None) -> str:
 def need_root() -> None:
     if not is_privileged():
         missing("faults of networks and clocks: run the tests as root on Linux")
+
+
+def in_time_namespace(*offsets: str) -> list[str]:
+    """Return the words that start a command in a new time namespace. The command ends with their process."""
+    need_root()
+    if not Path("/proc/self/ns/time").exists():
+        missing("time namespaces: use Linux 5.6 or newer")
+    return [need_program("unshare", "util-linux"), "--time", *offsets, "--kill-child"]
 
 
 def need_disks() -> None:

@@ -21,7 +21,7 @@ from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, CommandR
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 ANSWER_S: Final = 60  # also on a busy machine, and for the first request, which waits for Python to start
-_OUTPUT: Final = struct.Struct("!B3xI")  # how the engine wraps output: 1 or 2 for the stream, and the length
+OUTPUT_FRAME: Final = struct.Struct("!B3xI")  # precedes a container's output: 1 or 2 for the stream, the length
 _NOT_NOW: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 _CHUNK: Final = 1 << 16  # bytes
 
@@ -221,11 +221,11 @@ class _Attached:
 
     def _unwrap(self, data: bytes) -> None:
         self._received += data
-        while len(self._received) >= _OUTPUT.size:
-            stream, length = _OUTPUT.unpack_from(self._received)
-            if len(self._received) < (end := _OUTPUT.size + length):
+        while len(self._received) >= OUTPUT_FRAME.size:
+            stream, length = OUTPUT_FRAME.unpack_from(self._received)
+            if len(self._received) < (end := OUTPUT_FRAME.size + length):
                 return
-            piece = bytes(self._received[_OUTPUT.size : end])
+            piece = bytes(self._received[OUTPUT_FRAME.size : end])
             del self._received[:end]
             if stream == 1:
                 self._output.feed_data(piece)

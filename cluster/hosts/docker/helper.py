@@ -12,23 +12,18 @@ import socket
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import docker.errors
 
-from quorumquake.cluster.api import ASPECTS, Capability
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, NODE, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.docker.ownership import temporary_folder
 from quorumquake.cluster.linux import netns
-from quorumquake.cluster.linux.clock.clocks import ProcessClocks
-from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, TIMED_OUT, CommandResult
 from quorumquake.cluster.linux.netns import find_program, is_privileged, no_own_namespace
-from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import shield
 
@@ -53,6 +48,31 @@ with socket.socket(socket.AF_UNIX) as connection:
 """
 
 
+def host_programs() -> list[str]:
+    """Return the read-only mounts that give a helper the programs of this machine, and this Python."""
+    paths = [path for path in HOST_PATHS if Path(path).exists()]  # Docker would create a missing one
+    python = Path(sys.base_prefix).resolve()  # a version manager may link to it
+    if not python.is_relative_to("/usr"):
+        paths.append(str(python))
+    return [f"{path}:{path}:ro" for path in paths]
+
+
+def host_python() -> str:
+    """Return the path of this Python in a helper."""
+    return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())
+
+
+def host_environment() -> dict[str, str]:
+    """Return the variables that this Python may need to start, as that of GitHub's setup-python does."""
+    return {name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ}
+
+
+def helper_name(labels: Mapping[str, str]) -> str:
+    """Return a new name for a helper of the container with these labels."""
+    names = [labels[label] for label in (CLUSTER, NODE) if label in labels]
+    return "-".join(["qq", *names, "helper", secrets.token_hex(3)])
+
+
 class HelperContainer:
     """A container that may change the network of one namespace, and nothing else.
 
@@ -74,25 +94,21 @@ class HelperContainer:
     def __init__(self, engine: Engine, network_mode: str, labels: dict[str, str], folder: Path) -> None:
         self._engine = engine
         self._folder = folder
-        paths = [path for path in HOST_PATHS if Path(path).exists()]  # Docker would create a missing one
-        python = Path(sys.base_prefix).resolve()  # a version manager may link to it
-        if not python.is_relative_to("/usr"):
-            paths.append(str(python))
         host_config = engine.api.create_host_config(
             network_mode=network_mode,
             auto_remove=True,
-            binds=[*(f"{path}:{path}:ro" for path in paths), f"{folder}:{_FOLDER}"],
+            binds=[*host_programs(), f"{folder}:{_FOLDER}"],
             tmpfs={"/run": ""},  # for the lock of iptables
             cap_drop=["ALL"],
             cap_add=["NET_ADMIN", "NET_RAW"],  # the older iptables uses a raw socket
             security_opt=["no-new-privileges", "label=disable"],  # SELinux would block the Unix socket
         )
-        names = [labels[label] for label in (CLUSTER, NODE) if label in labels]
         created = engine.call_blocking(
             engine.api.create_container,
             PAUSE_IMAGE,
-            name="-".join(["qq", *names, "helper", secrets.token_hex(3)]),
+            name=helper_name(labels),
             entrypoint=[find_program("sleep"), str(LIFETIME_S)],
+            environment=host_environment(),
             labels={**labels, PART: HELPER_PART},
             host_config=host_config,
         )
@@ -137,8 +153,7 @@ class HelperContainer:
             EnvironmentFailure: the sockets cannot be created, for instance because the address is another node's.
         """
         path = self._folder / self._id[:12]
-        python = str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())
-        command = [python, "-I", "-S", "-c", _SEND_SOCKETS, f"{_FOLDER}/{path.name}", address, str(streams)]
+        command = [host_python(), "-I", "-S", "-c", _SEND_SOCKETS, f"{_FOLDER}/{path.name}", address, str(streams)]
         with socket.socket(socket.AF_UNIX) as server:
             server.bind(str(path))
             try:
@@ -192,25 +207,6 @@ def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[Comm
             return [helper.execute(command) for command in commands]
         finally:
             helper.remove()
-
-
-def local_capabilities() -> list[tuple[str, Capability]]:
-    """Which faults this machine supports in a cluster in Docker, for ``quorumquake doctor``."""
-    try:
-        engine = Engine()
-        reason = Capability(available=True)
-    except EnvironmentFailure as failure:
-        engine = None
-        reason = Capability(available=False, reason=str(failure))
-    if engine or is_privileged():
-        found = NodeNetworks(list, partial(try_commands, engine) if engine else netns.try_commands).capabilities()
-    else:
-        found = dict.fromkeys(("partition", "degrade", *ASPECTS), reason)
-    found |= {"clock": ProcessClocks().capability(), "kill, stop, pause": reason}
-    found["disks"] = Capability(False, why) if (why := why_no_disks()) else reason
-    if engine:
-        engine.close()
-    return sorted(found.items())
 
 
 class HelpedNamespace:

@@ -72,6 +72,7 @@ class DockerHost:
     """Implements ``Host`` by the two containers of a node.
 
     Attributes:
+        container: the name of the server's container.
         image: the current image of the server, as the user named it.
         disk: the node's own disk, if it has one.
         network: the node's network, once ``find_network`` has found it.
@@ -89,8 +90,8 @@ class DockerHost:
         self._cluster = cluster
         self._spec = spec
         self._environment = dict(_NO_PROXY)
-        self._server = f"qq-{cluster}-{spec.name}"
-        self._pause = f"{self._server}-net"
+        self.container = f"qq-{cluster}-{spec.name}"
+        self._pause = f"{self.container}-net"
 
     async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
         """Run a program of this machine in the node's network."""
@@ -105,7 +106,7 @@ class DockerHost:
     async def state(self) -> ServerState:
         """Ask the engine for the server's state."""
         try:
-            state = (await self._engine.call(self._engine.api.inspect_container, self._server))["State"]
+            state = (await self._engine.call(self._engine.api.inspect_container, self.container))["State"]
         except docker.errors.NotFound:
             return ServerState("gone")
         running = state["Running"]
@@ -129,14 +130,14 @@ class DockerHost:
         call = self._engine.call
         match order:
             case "start":
-                await call(api.start, self._server)
+                await call(api.start, self.container)
             case "stop":
-                await call(api.stop, self._server, timeout=self._spec.stop_s)
+                await call(api.stop, self.container, timeout=self._spec.stop_s)
             case "pause":
-                await call(api.pause, self._server)
+                await call(api.pause, self.container)
             case "resume":
                 with contextlib.suppress(EnvironmentFailure):  # it was killed while it was frozen
-                    await call(api.unpause, self._server)
+                    await call(api.unpause, self.container)
             case "kill":
                 await self._kill()
 
@@ -148,7 +149,7 @@ class DockerHost:
                     os.kill(state.pid, signal.SIGKILL)  # it takes effect on resuming; the engine would refuse it
             await self.order("resume")
         with contextlib.suppress(EnvironmentFailure):  # it has just ended
-            await self._engine.call(self._engine.api.kill, self._server, "SIGKILL")
+            await self._engine.call(self._engine.api.kill, self.container, "SIGKILL")
 
     async def create(
         self,
@@ -203,7 +204,7 @@ class DockerHost:
             mounts = [*mounts, docker.types.Mount(self._spec.data, str(self.disk.files.data), "bind")]
         api.create_container(
             image,
-            name=self._server,
+            name=self.container,
             entrypoint=[program],
             command=flags,
             environment=self._environment,
@@ -211,6 +212,7 @@ class DockerHost:
             volumes=None if predecessor else [self._spec.volume],
             host_config=api.create_host_config(
                 network_mode=f"container:{self._pause}",
+                init=False,  # an engine may add one by default, and faults would then hit it instead of the server
                 log_config=docker.types.LogConfig(type="json-file", config=_LOG_OPTIONS),
                 volumes_from=[predecessor] if predecessor else None,
                 mounts=mounts or None,
@@ -224,12 +226,12 @@ class DockerHost:
         Raises EnvironmentFailure.
         """
         image = await self._engine.call(self._spec.image_to_run, self.image)
-        return await run_once(self._engine, self._cluster, image, [*self._spec.command, *flags], self._server)
+        return await run_once(self._engine, self._cluster, image, [*self._spec.command, *flags], self.container)
 
     def read_file(self, path: str) -> bytes:
         """Return the content of a file in the server's container. Blocks, and raises EnvironmentFailure."""
         try:
-            chunks, _ = self._engine.call_blocking(self._engine.api.get_archive, self._server, path)
+            chunks, _ = self._engine.call_blocking(self._engine.api.get_archive, self.container, path)
         except docker.errors.NotFound:
             raise EnvironmentFailure(f"{self.name} has no file {path}") from None
         with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
@@ -242,13 +244,13 @@ class DockerHost:
 
     async def import_files(self, archive: bytes | Iterator[bytes]) -> None:
         """Unpack a tar archive at the root of the server's container. Raises EnvironmentFailure."""
-        await self._engine.call(self._engine.api.put_archive, self._server, "/", archive)
+        await self._engine.call(self._engine.api.put_archive, self.container, "/", archive)
 
     async def export_volume(self, consume: Callable[[Iterator[bytes]], None]) -> None:
         """Call ``consume`` in a thread, with a tar stream of the server's files. Raises EnvironmentFailure."""
 
         def export() -> None:
-            chunks, _ = self._engine.api.get_archive(self._server, self._spec.volume)
+            chunks, _ = self._engine.api.get_archive(self.container, self._spec.volume)
             with contextlib.closing(chunks):  # the engine cannot remove the container while the stream is open
                 consume(chunks)
 
@@ -266,21 +268,21 @@ class DockerHost:
 
     def _replace(self, image: str, command: Sequence[str]) -> None:
         api = self._engine.api
-        old = f"{self._server}-old"
+        old = f"{self.container}-old"
         if image != self.image or command != self._spec.command:
             self._spec = msgspec.structs.replace(self._spec, command=command)
-            api.rename(self._server, old)
+            api.rename(self.container, old)
             try:
                 self._create_server(image, old)
             except BaseException:
-                api.rename(old, self._server)
+                api.rename(old, self.container)
                 raise
             self.image = image
         remove_container(self._engine, old)  # the volume stays, because the new container uses it
 
     async def renew(self, command: Sequence[str]) -> None:
         """Replace the container of a stopped server by one with this command. Its files and its log are lost."""
-        await self._engine.call(remove_container, self._engine, self._server)
+        await self._engine.call(remove_container, self._engine, self.container)
         if self.disk:
             await self.disk.call(self.disk.files.wipe)
         self._spec = msgspec.structs.replace(self._spec, command=command)
@@ -316,14 +318,14 @@ class DockerHost:
     async def remove(self) -> None:
         """Remove all containers, and the disk."""
         await self.close()
-        await self._engine.call(remove_container, self._engine, self._server)
+        await self._engine.call(remove_container, self._engine, self.container)
         await self._engine.call(remove_container, self._engine, self._pause)
         if self.disk:
             await self.disk.call(self.disk.files.remove)
 
     async def read_log(self, since_ns: int) -> bytes:
         """Return the last lines of the server's log since a time of the engine's clock."""
-        return await self._engine.call(self._engine.api.logs, self._server, since=since_ns / SECOND, tail=_LOG_LINES)
+        return await self._engine.call(self._engine.api.logs, self.container, since=since_ns / SECOND, tail=_LOG_LINES)
 
     async def save_log(self, path: Path, since: float) -> None:
         """Append the server's log since a time (s since 1970; 0: all) to a file. Lines start with the true time."""
@@ -332,7 +334,7 @@ class DockerHost:
     def _save_log(self, path: Path, since: float) -> None:
         try:
             chunks: Iterator[bytes] = self._engine.api.logs(
-                self._server, stream=True, timestamps=True, since=since or None, follow=False
+                self.container, stream=True, timestamps=True, since=since or None, follow=False
             )
         except docker.errors.NotFound:
             return

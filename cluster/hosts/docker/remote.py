@@ -59,7 +59,7 @@ class RemoteHost(DockerHost):
 
     async def _enter_network(self, pause_container: dict[str, Any]) -> None:
         if self.network is None:
-            name = f"{self._server}-helper-{secrets.token_hex(3)}"
+            name = f"{self.container}-helper-{secrets.token_hex(3)}"
             labels = pause_container["Config"]["Labels"]
             network = f"container:{pause_container['Id']}"
             self.network = _Helper(AgentContainer(self._engine, name, labels, network))  # type: ignore[assignment]

@@ -107,7 +107,7 @@ class StoppedProcess:
         except FileNotFoundError, ProcessLookupError:
             raise ProcessEnded(self.pid) from None
         except PermissionError:
-            raise EnvironmentFailure(f"writing to the memory of process {self.pid} needs root") from None
+            raise EnvironmentFailure(f"the kernel refuses to write to the memory of process {self.pid}") from None
 
     def _stop_outside(self) -> None:
         deadline = time.monotonic() + CLEAR_S
@@ -169,7 +169,7 @@ class StoppedProcess:
                 self._ended.add(tid)
                 return
             tracer = status.get("TracerPid", "0")
-            reason = f"process {tracer} traces it" if tracer != "0" else "root or CAP_SYS_PTRACE is needed"
+            reason = f"process {tracer} traces it" if tracer != "0" else "the kernel refuses ptrace"
             raise EnvironmentFailure(f"process {self.pid} cannot be stopped: {reason}") from None
         self._threads[tid] = False
 

@@ -122,14 +122,14 @@ def _sql() -> Iterator[Diagnosis]:
 
 def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield diagnoses of the Docker engine, of its images, disk and memory, and of the faults that it allows."""
-    from quorumquake.cluster.hosts.docker import engine, helper, locality, remote  # noqa: PLC0415
+    from quorumquake.cluster.hosts.docker import engine, locality, remote, trials  # noqa: PLC0415
 
     found: list[Diagnosis] = []
     try:
         with contextlib.closing(engine.Engine()) as docker:
             is_local = locality.shares_machine(docker)
             found += _images(docker, typed, is_local=is_local)
-            faults = helper.local_capabilities() if is_local else remote.remote_capabilities(docker)
+            faults = trials.local_capabilities() if is_local else remote.remote_capabilities(docker)
             disk = _docker_disk(docker, is_local=is_local)
             memory = _docker_memory(docker, typed, is_local=is_local)
     except remote.NoHelpers as failure:
@@ -138,7 +138,7 @@ def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
         return
     except EnvironmentFailure as failure:
         yield Diagnosis("docker", "missing", str(failure))
-        faults = helper.local_capabilities()
+        faults = trials.local_capabilities()
     else:
         how = "" if is_local else " through a tunnel, with client-go; it shares no network with this machine"
         yield Diagnosis("docker", "ok", f"engine {docker.version}: --cluster docker can be used{how}")

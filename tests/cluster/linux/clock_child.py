@@ -2,6 +2,7 @@
 
 import ctypes
 import json
+import os  # noqa: F401 (for the expressions)
 import subprocess
 import sys
 import time
@@ -13,14 +14,19 @@ CPU_CLOCKS = (2, 3)  # of the process, of the thread
 
 
 class Child:
-    """The child evaluates the expressions that ``ask`` sends, using the functions below."""
+    """The child evaluates the expressions that ``ask`` sends, using the functions below. ``wrapper`` starts it."""
 
-    def __init__(self):
-        command = [sys.executable, __file__]
+    def __init__(self, *wrapper):
+        command = [*wrapper, sys.executable, __file__]
         root = Path(__file__).parents[3]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=root)
-        self.pid = self.process.pid
-        self.ask("0")
+        self.pid = self.ask("os.getpid()")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.end()
 
     def ask(self, expression):
         self.send(expression)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.linux.clock import ptrace_stop
-from quorumquake.cluster.linux.clock.clocks import change_clocks
+from quorumquake.cluster.linux.clock.change import change_clocks
 from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
 from quorumquake.cluster.linux.clock.vdso import TRUE
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -177,7 +177,7 @@ def test_a_late_step_does_not_change_the_table(programs, monkeypatch, delay_s):
         time.sleep(delays.pop() if delays else 0)
         return change_clocks(pid, update)
 
-    monkeypatch.setattr("quorumquake.cluster.linux.clock.clocks.change_clocks", change_late)
+    monkeypatch.setattr("quorumquake.cluster.linux.clock.tracer.change_clocks", change_late)
     assert measured(programs("go"), AHEAD) == in_readme("Go", AHEAD)
 
 

@@ -17,9 +17,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorumquake.cluster.linux.clock import change as changing
 from quorumquake.cluster.linux.clock import clocks as module
-from quorumquake.cluster.linux.clock import ptrace, ptrace_stop
-from quorumquake.cluster.linux.clock.clocks import Observation, ProcessClocks, Sample, change_clocks, has_true_clocks
+from quorumquake.cluster.linux.clock import ptrace, ptrace_stop, tracer
+from quorumquake.cluster.linux.clock.change import Observation, Sample, change_clocks, has_true_clocks
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks
 from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
 from quorumquake.cluster.linux.clock.vdso import (
     CLOCKS,
@@ -35,6 +37,7 @@ from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.linux.clock_child import CPU_CLOCKS, Child
+from tests.support.needs import in_time_namespace
 from tests.support.properties import examples
 
 HOUR = 3600 * SECOND
@@ -118,14 +121,14 @@ def test_a_drift_is_verified_although_the_first_reading_was_interrupted(child, m
 
     def interrupted(pid, update):
         found = change_clocks(pid, update)
-        monkeypatch.setattr(module, "change_clocks", change_clocks)
+        monkeypatch.setattr(tracer, "change_clocks", change_clocks)
         samples = {
             clock: msgspec.structs.replace(sample, before_ns=sample.before_ns - lost_ns)
             for clock, sample in found.after.samples.items()
         }
         return msgspec.structs.replace(found, after=msgspec.structs.replace(found.after, samples=samples))
 
-    monkeypatch.setattr(module, "change_clocks", interrupted)
+    monkeypatch.setattr(tracer, "change_clocks", interrupted)
     evidence = asyncio.run(ProcessClocks().drift(child.pid, ppm))
     assert evidence.verified, evidence
     assert evidence.measured["wall_ppm"] == pytest.approx(ppm, abs=125)
@@ -200,8 +203,8 @@ def test_an_error_of_one_nanosecond_is_detected(clock, wrong):
 
 
 def test_a_wrong_patch_is_detected(child, monkeypatch):
-    original = module.patch
-    monkeypatch.setattr(module, "patch", lambda wanted: original(wanted.with_wall(wanted.wall_ns + 1000)))
+    original = changing.patch
+    monkeypatch.setattr(changing, "patch", lambda wanted: original(wanted.with_wall(wanted.wall_ns + 1000)))
     assert not asyncio.run(ProcessClocks().skew(child.pid, HOUR)).verified
 
 
@@ -271,6 +274,46 @@ def test_the_capability_gives_the_reason(monkeypatch):
     small = msgspec.structs.replace(our_vdso(), free=len(our_vdso().image) - 16)
     monkeypatch.setattr(module, "our_vdso", lambda: small)
     assert "has 16 unused bytes" in ProcessClocks().capability().reason
+
+
+@pytest.mark.usefixtures("_clocks_work")
+@pytest.mark.parametrize("level", [0, 1, 2, 3])
+def test_only_the_highest_level_of_yama_rules_clock_faults_out(level, tmp_path, monkeypatch):
+    (tmp_path / "ptrace_scope").write_text(f"{level}\n")
+    monkeypatch.setattr(module, "_YAMA", tmp_path / "ptrace_scope")
+    assert ("yama.ptrace_scope" in module.why_no_clocks()) == (level == 3)
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("_clocks_work")
+def test_a_process_in_a_time_namespace_with_our_offsets_has_all_clock_faults():
+    """Since Docker 29.5, each container has such a namespace."""
+
+    async def main():
+        some = ProcessClocks()
+        assert (await some.skew(child.pid, HOUR)).verified
+        assert (await some.step_monotonic(child.pid, SECOND)).verified
+        assert child.offsets_ms() == expected(wall_ms=3_600_000, monotonic_ms=1000)
+        assert child.ask("asleep(0.05)") >= 0.05  # a wrong deadline would end it at once, or after an hour
+        assert (await some.step_monotonic(child.pid, -SECOND)).verified
+        assert (await some.skew(child.pid, 0)).verified
+        assert has_true_clocks(child.pid)
+        for ppm in (20_000, 0):
+            assert (await some.drift(child.pid, ppm)).verified
+
+    with Child(*in_time_namespace()) as child:
+        assert Path(f"/proc/{child.pid}/ns/time").readlink() != Path("/proc/self/ns/time").readlink()
+        asyncio.run(main())
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("_clocks_work")
+@pytest.mark.parametrize("offset", ["--monotonic=5", "--boottime=5"])
+def test_a_time_namespace_with_other_offsets_is_refused(offset):
+    with Child(*in_time_namespace(offset)) as child:
+        with pytest.raises(EnvironmentFailure, match="time namespace"):
+            asyncio.run(ProcessClocks().skew(child.pid, HOUR))
+        assert has_true_clocks(child.pid)
 
 
 def test_a_failed_change_is_undone(child, monkeypatch):

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 import pytest
 
-from quorumquake.cluster.hosts.docker import helper, images, locality
+from quorumquake.cluster.hosts.docker import images, locality, trials
 from quorumquake.cluster.hosts.docker.free_memory import FreeMemory
 from quorumquake.harness.cli.doctor import command as doctor
 from quorumquake.harness.cli.parser import invoke
@@ -55,7 +55,7 @@ def engine(monkeypatch):
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         monkeypatch.setenv("DOCKER_HOST", f"tcp://127.0.0.1:{server.server_port}")
         monkeypatch.delenv(images.VARIABLE, raising=False)
-        monkeypatch.setattr(helper, "local_capabilities", list)  # slow, like the next two
+        monkeypatch.setattr(trials, "local_capabilities", list)  # slow, like the next two
         monkeypatch.setattr(doctor, "_nemeses", lambda _: ())
         monkeypatch.setattr(doctor, "CLIENTS", ())
         yield server

@@ -5,123 +5,35 @@ The tests switch to such a user in a child process, and check the result as root
 
 import asyncio
 import contextlib
-import encodings.idna  # noqa: F401 (the other user may not be able to import it later)
-import io
-import json
-import multiprocessing
 import os
-import shutil
 import signal
 import socket
 import sys
-import tarfile
-import tempfile
-from pathlib import Path
 
-import msgspec
 import pytest
 
 from quorumquake.cluster.api import Cut, Degradation
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.docker import helper as helper_container
-from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, NODE, PART, Engine, remove_container
-from quorumquake.cluster.hosts.docker.helper import HelpedNamespace, local_capabilities
-from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, ensure_pause_image, pause_archive
-from quorumquake.cluster.hosts.docker.objects import create_network, find_cluster, remove_cluster
-from quorumquake.cluster.hosts.docker.ownership import own_identity
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, remove_container
+from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM
+from quorumquake.cluster.hosts.docker.objects import find_cluster
+from quorumquake.cluster.hosts.docker.trials import local_capabilities
 from quorumquake.cluster.linux.netns import is_privileged
-from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
-from tests.cluster.linux.namespaces import delay_processes, inside, require
+from tests.cluster.linux.namespaces import delay_processes, inside
 from tests.support.docker.shell import cleaning
+from tests.support.docker.without_root import IMAGE, NAME, as_user, engine, helpers, nodes, status
+
+__all__ = ["engine", "nodes"]  # fixtures
 
 pytestmark = [pytest.mark.long, cleaning]
 
-NAME = "netfault"
-IMAGE = "quorumquake-test/idle"
-NO_WRITER = 65534
-ENGINE_SOCKET = Path("/var/run/docker.sock")
 CUT = Cut.between(["pd1"], ["kv1"])
-
-
-@pytest.fixture(scope="module")
-def engine(docker_engine):
-    require("iptables", "tc", "ip")
-    engine = Engine()
-    ensure_pause_image(engine)
-    engine.api.import_image_from_data(idle_servers(), repository=IMAGE, tag="1")
-    yield engine
-    engine.api.remove_image(f"{IMAGE}:1")
-    engine.close()
-    for path in Path(tempfile.gettempdir()).glob("quorumquake-*"):
-        if path.stat().st_uid == NO_WRITER:  # left by a killed harness
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
-
-
-def idle_servers():
-    """An image in which PD and TiKV do nothing."""
-    with tarfile.open(fileobj=io.BytesIO(pause_archive())) as archive:
-        program = archive.extractfile(PAUSE_PROGRAM.lstrip("/")).read()
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for name in ("pd-server", "tikv-server"):
-            entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(program), 0o755
-            archive.addfile(entry, io.BytesIO(program))
-    return buffer.getvalue()
-
-
-@pytest.fixture
-def nodes(engine):
-    """Two nodes of a cluster whose creator has ended."""
-    options = DockerOptions(pd=1, kv=1, subnet="198.18.62.0/24", pd_image=IMAGE, kv_image=IMAGE, version="1")
-    made = DockerCluster(engine, ClusterLayout.of(NAME, options), "existing").hosts.values()
-
-    async def make():
-        for host in made:
-            await host.create("/empty", b"")
-            await host.order("start")
-
-    try:
-        create_network(engine, NAME, options.subnet, msgspec.json.encode(options), as_user(own_identity))
-        asyncio.run(make())
-        yield [host.network for host in made]
-    finally:
-        remove_cluster(engine, NAME)
-
-
-def as_user(work):
-    """Run ``work`` in a process of a user who may use Docker, but is not root; None if the process was killed."""
-    context = multiprocessing.get_context("fork")
-    ours, theirs = context.Pipe()
-
-    def body():
-        os.setgroups([ENGINE_SOCKET.stat().st_gid])
-        os.setresgid(NO_WRITER, NO_WRITER, NO_WRITER)
-        os.setresuid(NO_WRITER, NO_WRITER, NO_WRITER)
-        try:
-            theirs.send(work())
-        except BaseException as error:  # noqa: BLE001 (raised below)
-            theirs.send(error)
-
-    process = context.Process(target=body)
-    process.start()
-    theirs.close()
-    with ours:
-        try:
-            result = ours.recv() if ours.poll(100) else TimeoutError()
-        except EOFError:
-            result = None
-    if isinstance(result, TimeoutError):
-        process.kill()
-    process.join()
-    process.close()
-    if isinstance(result, BaseException):
-        raise result
-    return result
 
 
 def with_networks(use):
@@ -150,12 +62,6 @@ def open_links(nodes):
                     stream.connect((b.address, b.port))
                 found.add((a.name, b.name))
     return found
-
-
-def helpers(engine):
-    """All helpers except those of other clusters on this machine."""
-    found = engine.api.containers(all=True, filters={"label": f"{PART}={HELPER_PART}"})
-    return [helper for helper in found if helper["Labels"].get(CLUSTER) in (NAME, None)]
 
 
 def test_a_user_without_root_can_cut_and_heal(engine, nodes):
@@ -197,7 +103,7 @@ def test_a_user_without_root_can_keep_zones_apart(nodes):
     assert delay_processes(nodes) == []
 
 
-def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
+def test_a_user_without_root_needs_helpers_and_has_the_main_faults(nodes):
     def try_host_runner():
         try:
             asyncio.run(nodes[0].run(["true"]))
@@ -208,7 +114,7 @@ def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
     privileged, refusal, capabilities = as_user(try_host_runner)
     assert not privileged
     assert "the network namespace of pd1 is gone" in refusal
-    assert "needs root on the host" in capabilities["clock"].reason
+    assert capabilities["clock"].available, capabilities["clock"]
     assert capabilities["partition"].available
     assert capabilities["loss"].available
     assert capabilities["kill, stop, pause"].available
@@ -287,12 +193,6 @@ def test_a_user_without_root_can_heal_and_remove_what_a_killed_harness_left(engi
             os.kill(os.getpid(), signal.SIGKILL)
 
         with_networks(use)
-
-    def status():
-        output = io.StringIO()
-        with contextlib.redirect_stdout(output):
-            assert cluster_commands.status(NAME, {"format": "json"}) == ExitCode.VALID
-        return json.loads(output.getvalue())[0]
 
     assert as_user(cut_and_crash) is None
     assert open_links(nodes) == set()
