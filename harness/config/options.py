@@ -185,7 +185,7 @@ class RunOptions:
     client: str = cluster_option(
         None,
         choice("tikv-client", "client-go", "client-rust"),
-        "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
+        "Client library for a real cluster. [default: client-go]",
         needs=REAL,
         off="tikv-client",
     )
@@ -249,7 +249,7 @@ class RunOptions:
     commit: str = load_option(
         "two-phase",
         choice("two-phase", "async", "one-phase", "pipelined", MIXED),
-        "How transactions commit; mixed leaves out pipelined.",
+        "How transactions commit; mixed leaves out pipelined. [default: two-phase; mixed for run and gate in Docker]",
         off="two-phase",
     )
     read_from: str = load_option(
@@ -464,12 +464,12 @@ class RunSpec(RunOptions):
         accepted: the entries that the file of ``known`` had when the run was planned.
         shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
             its fix then. None: those of this version of quorumquake.
-        client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
+        added_commits: whether the harness chose ``mixed`` for ``commit``, so that the run requires none of its ways.
         only_reports: whether rules and leaks fail the run only on request, as in the runs of 0.6.0 and older.
     """
 
@@ -479,10 +479,10 @@ class RunSpec(RunOptions):
     added: tuple[str, ...] = ()
     accepted: tuple[KnownAnomaly, ...] = ()
     shipped: dict[str, tuple[str, ...]] | None = None
-    client_reason: str = ""
     server: str = ""
     needs_overlap: bool = False
     added_locks: bool = False
+    added_commits: bool = False
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
     only_reports: bool = False
@@ -514,6 +514,7 @@ class RunSpec(RunOptions):
         limit = RUN["time-limit"]
         omitted = {"out", "no-keep-data", "debug-info", *LABELS}
         omitted |= {limit.name} if self.drill else set()
+        omitted |= {"commit"} if self.added_commits and self.commit == MIXED else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
             names = tuple("deep" if name == "all" else name for name in names)
