@@ -12,7 +12,7 @@ from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.stalls.availability import Availability
 from quorumquake.checkers.stalls.explain import (
     describe_look,
-    describe_unjudged,
+    describe_probes,
     explain,
     facts_of,
     name_of,
@@ -86,6 +86,7 @@ class StallChecker:
             else:
                 text = explain(stall, faults)
                 add_timed(found, name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))
+        doubts += _doubts_of(look)
 
         details = availability.details() | {"bound_ms": begin.bound_ms, "bound": begin.timers.describe()}
         if not any(row["region"] and row["served"] for row in details["availability"]):
@@ -117,8 +118,13 @@ class StallChecker:
             yield End(f"{PROBES.name} ends before the probes did")
 
 
+def _doubts_of(look: FirstLook | None) -> list[str]:
+    undecided = describe_probes(look.undecided) if look else ""
+    return [f"probes without a write neither passed nor proved a stall: {undecided}"] if undecided else []
+
+
 def _with_look(measured: str, look: FirstLook | None) -> dict[str, str]:
-    return {MEASURED: f"{measured}; {describe_look(look)}", UNJUDGED: describe_unjudged(look)} if look else {}
+    return {MEASURED: f"{measured}; {describe_look(look)}", UNJUDGED: describe_probes(look.unjudged)} if look else {}
 
 
 def _without_repeats(stalls: list[Stall]) -> Iterator[Stall]:

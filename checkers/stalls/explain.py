@@ -1,6 +1,6 @@
 """Builds the anomaly of a stall: its name, its facts and its sentences."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -98,12 +98,12 @@ def describe_look(look: FirstLook) -> str:
     """Return half a sentence on what has passed without a write, and on what was not judged."""
     passed = [f"{look.passed[kind]} x {name}" for kind, name in WITHOUT_WRITE.items() if kind in look.passed]
     text = f"passed before any write in {(look.end - look.start) / SECOND:.0f} s: {', '.join(passed) or 'nothing'}"
-    return f"{text}; not judged: {describe_unjudged(look)}" if look.unjudged else text
+    return f"{text}; not judged: {describe_probes(look.unjudged)}" if look.unjudged else text
 
 
-def describe_unjudged(look: FirstLook) -> str:
-    """Return a list of the probes without a write that have no verdict, with the reasons."""
-    return ", ".join(f"{number} x {printable(what, 200)}" for what, number in look.unjudged.items())
+def describe_probes(numbers: Mapping[str, int]) -> str:
+    """Return a list of probes without a write that have no verdict, with the reasons."""
+    return ", ".join(f"{number} x {printable(what, 200)}" for what, number in numbers.items())
 
 
 def _cause(stall: Stall, faults: Sequence[InjectedFault]) -> str:

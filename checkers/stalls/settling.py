@@ -2,7 +2,6 @@
 
 A lock that survives its resolves is an anomaly, because a store has acknowledged its removal. Any other obstacle leaves
 this verdict unknown; ``checker.py`` decides whether it is a stall.
-decides whether it is a stall.
 """
 
 from collections.abc import Iterator

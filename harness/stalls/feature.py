@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -17,7 +18,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, desc
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
 from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
@@ -29,6 +30,7 @@ from quorumquake.harness.records.stalls.probes import PROBES, Begin, Conditions,
 from quorumquake.harness.records.stalls.settling import SweptLock
 from quorumquake.harness.stalls.first_look import FirstLookProbe
 from quorumquake.harness.stalls.locks import LockProbe
+from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import Prober
 from quorumquake.harness.stalls.record import ProbeRecord
 from quorumquake.harness.stalls.steps import PATIENCE, settle
@@ -46,8 +48,7 @@ def _watches(spec: RunSpec) -> bool:
 class Stalls(RecordedCheck):
     """The check for stalls. ``settle`` follows the final reads, so these reads still meet what the faults have left.
 
-    If the probes themselves fail, the run goes on without them. The verdict is then unknown, unless only the default
-    for new servers turned the probes on.
+    If the probes themselves fail, the run goes on without them. The verdict is then unknown.
     """
 
     record = PROBES
@@ -218,24 +219,23 @@ class Stalls(RecordedCheck):
 
     async def _settle(self, op: Op, *, has_run: bool = True) -> Op:
         self._is_settling = True
-        if not self.settings.settles and (down := self._down_for_good()):  # the checker of the servers judges that
+        if not self.settings.settles and (down := _down_for_good(self.run.folder)):
             self._failure = f"{down[0]} had ended, and did not start again"
             return op.replace(error=self._failure)
         async with self._watching, contextlib.AsyncExitStack() as stack:
             with self._noting_failure():
                 if self._prober is not None:
                     self._prober.hurries = not self.spec.simulated  # a simulation does not wait
+                    notice = WaitNotice(self.run.watcher.say, self._prober.clock, self._prober.bound_ns)
                     if has_run and self._looks_first:
                         await self._prober.probes.cancel_orders()
-                        await FirstLookProbe(self._prober, self.spec.time_limit_ns // MILLISECOND).look(PATIENCE)
+                        ended = partial(_down_for_good, self.run.folder)
+                        await FirstLookProbe(self._prober, notice, PATIENCE, ended).look()
                     locks = await self._open_locks(stack)
-                    result = await settle(self._prober, locks, self._keys.keys(), self._safe_point, self._end_key())
+                    keys = self._keys.keys()
+                    result = await settle(self._prober, notice, locks, keys, self._safe_point, end_key=self._end_key())
                     return op.replace(value=msgspec.to_builtins(result))
         return op.replace(error=self._failure)
-
-    def _down_for_good(self) -> list[str]:
-        exits = read_exits(self.run.folder.exits) if self.run.folder else None
-        return [server_exit.node for server_exit in exits or () if server_exit.restarted is None]
 
     def _end_key(self) -> bytes:
         from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
@@ -264,8 +264,8 @@ class Stalls(RecordedCheck):
         return own
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        """Replace the unknown verdicts by a warning if probes that only the default chose could not run."""
-        if self.settings.settles or SETTLE not in case.history.f_names:
+        """Replace the unknown verdicts by a warning if only the default chose the probes, and a server was gone."""
+        if self.settings.settles or SETTLE not in case.history.f_names or not _down_for_good(case.folder):
             return results
         if failure := next((op.error for op in case.history.nemesis_ops() if op.f == SETTLE and op.error), None):
             own = (NAME, settling.NAME)
@@ -280,6 +280,12 @@ class Stalls(RecordedCheck):
         from quorumquake.reports.stalls.section import availability_sections  # noqa: PLC0415 (a check does not need it)
 
         return availability_sections(results)
+
+
+def _down_for_good(folder: RunFolder | None) -> list[str]:
+    """Return the servers that ended and did not start again. The checker of the servers judges that."""
+    exits = read_exits(folder.exits) if folder else None
+    return [server_exit.node for server_exit in exits or () if server_exit.restarted is None]
 
 
 async def _no_locks() -> list[SweptLock]:

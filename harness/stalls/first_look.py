@@ -5,22 +5,25 @@ region first gets only questions that its stores answer from memory, and gets re
 """
 
 from collections import Counter
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.checkers.stalls.explain import symptom_of
 from quorumquake.cluster.api.stalls import Answer, Route, SafeTs
 from quorumquake.cluster.api.store import LOGICAL_BITS
-from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState, Subject
 from quorumquake.harness.stalls import agreement
+from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import SWEEP_NS, Prober
 from quorumquake.harness.stalls.routing import Reply
 from quorumquake.harness.system.aio import all_of
 
-_GRACE: Final = 6  # the sweeps in which a failure that cannot be judged may still pass
+_GRACE_NS: Final = 6 * SWEEP_NS  # in which a probe may still pass although the cluster promises nothing
 _NO_STATE: Final = "a server does not reveal its state"
+_HAS_ENDED: Final = "a server has ended"
 _NAMES: Final = {"timestamps": "timestamp of PD", **WITHOUT_WRITE}
 
 
@@ -36,56 +39,71 @@ class FirstLookProbe:
     """Follows the regions that PD lists at the start, until each has passed, has stalled or cannot be judged.
 
     Args:
-        run_ms: the length of the run. A failure with a longer deadline is not judged.
+        patience: a failure that proves no stall gets so many times its deadline.
+        ended: returns the servers that have ended for good. The checker of the servers judges that.
     """
 
-    def __init__(self, prober: Prober, run_ms: int) -> None:
+    def __init__(self, prober: Prober, notice: WaitNotice, patience: int, ended: Callable[[], Collection[str]]) -> None:
         self._prober = prober
+        self._notice = notice
+        self._patience = patience
+        self._ended = ended
         self._timers = prober.record.begin.timers
-        self._run_ms = run_ms
         self._present = 0  # PD's first timestamp
         self._open: set[int] | None = None
         self._goals: dict[int, _Goal] = {}  # by region; 0 is PD
         self._passed: set[Subject] = set()
         self._skipped: dict[Subject, str] = {}  # with the reason
+        self._unpromised: set[Subject] = set()  # of the last sweep
 
-    async def look(self, patience: int) -> None:
-        """Probe, and record what has passed. Give up after ``patience`` times the longest deadline of a failure."""
+    async def look(self) -> None:
+        """Probe until no failure has time left, and record the outcome. A sweep without a failure is the last."""
         prober = self._prober
-        start, sweeps = prober.clock.now(), 0
+        start = prober.clock.now()
+        # By subject and limit, so that a brief failure of a probe itself does not end the longer wait for a stall.
+        waited: Counter[tuple[Subject, int]] = Counter()
         while True:
+            began = prober.clock.now()
+            self._unpromised.clear()
             attempts = await prober.sweep(self._probe, self._probe_members)
-            sweeps += 1
             failed = [attempt for attempt in attempts if attempt.error and not attempt.is_late]
-            stalls = [stall for attempt in failed if (stall := prober.stalls.current.get(attempt.subject))]
-            longest_ns = max((stall.bound_ns for stall in stalls if stall.proof is None), default=0)
-            may_pass = sweeps < _GRACE and any(map(self._may_pass_soon, failed))
-            if not may_pass and prober.clock.now() - start >= patience * longest_ns:
+            waits = {(attempt.subject, self._limit_ns(attempt.subject)): attempt for attempt in failed}
+            waited.update(dict.fromkeys(waits, prober.clock.now() - began))
+            left = {(subject, limit): limit - waited[subject, limit] for subject, limit in waits}
+            longest = max(left, key=left.__getitem__, default=None)
+            if longest is None or left[longest] <= 0:
                 break
+            self._notice.waits(symptom_of(waits[longest]), prober.clock.now() - start, left[longest])
         await prober.forget_requests()
-        unjudged = self._skipped | {attempt.subject: self._why_unjudged(attempt) for attempt in failed}
-        passed = Counter(kind for kind, _, _ in self._passed - unjudged.keys())
-        reasons = Counter(f"{_NAMES[kind]} ({why})" for (kind, _, _), why in sorted(unjudged.items()) if why)
-        prober.record.add(FirstLook(start, prober.clock.now(), dict(sorted(passed.items())), dict(reasons)))
+        self._record(start, failed)
 
-    def _may_pass_soon(self, attempt: Attempt) -> bool:
-        return attempt.kind != "safe-ts" or 3 * self._timers.resolved_ms * MILLISECOND <= _GRACE * SWEEP_NS
+    def _limit_ns(self, subject: Subject) -> int:
+        """Return for how long a subject that has just failed may go on doing so."""
+        if subject in self._unpromised:
+            return _GRACE_NS
+        if (stall := self._prober.stalls.current.get(subject)) is None:  # the probe itself failed, or a fault is left
+            return self._prober.bound_ns
+        return 0 if stall.proof else self._patience * stall.bound_ns
 
-    def _why_unjudged(self, attempt: Attempt) -> str:
-        """Return why a failure at the end of the first look has no verdict; empty if it has one."""
-        if (stall := self._prober.stalls.current.get(attempt.subject)) and stall.proof:
-            return ""
-        if attempt.deadline_ms > self._run_ms:
-            return f"the deadline of {attempt.deadline_ms / 1000:.0f} s exceeds the run"
-        return "no steady failure up to the deadline" if attempt.voters else attempt.error
+    def _record(self, start: int, failed: list[Attempt]) -> None:
+        errors = {attempt.subject: attempt.error for attempt in failed}
+        unjudged = self._skipped | {subject: errors[subject] for subject in errors.keys() & self._unpromised}
+        undecided = {
+            attempt.subject: "no steady failure up to the deadline" if attempt.voters else attempt.error
+            for attempt in failed
+            if attempt.subject not in unjudged and self._limit_ns(attempt.subject)
+        }
+        passed = Counter(kind for kind, _, _ in self._passed - errors.keys() - unjudged.keys())
+        tallies = dict(sorted(passed.items())), _tally(unjudged), _tally(undecided)
+        self._prober.record.add(FirstLook(start, self._prober.clock.now(), *tallies))
 
     def _judged(self, attempt: Attempt, deadline_ms: int) -> Attempt:
-        """Note whether the attempt passed. A failure gets its deadline, and no voters if that exceeds the run."""
+        """Note whether the attempt passed. A failure gets its deadline."""
         if not attempt.error or attempt.is_late:
             self._passed.add(attempt.subject)
             return attempt if attempt.error else Attempt(*attempt.subject, attempt.node)
         self._passed.discard(attempt.subject)
-        return replace(attempt, deadline_ms=deadline_ms, voters=attempt.voters if deadline_ms <= self._run_ms else ())
+        return replace(attempt, deadline_ms=deadline_ms)
 
     def _skip(self, kind: Kind, region: int, name: str, why: str) -> list[Attempt]:
         self._skipped[kind, region, name] = why
@@ -107,6 +125,9 @@ class FirstLookProbe:
         leader = agreement.leader_of(states)
         attempts: list[Attempt] = []
         for member in members:
+            if member not in states and member in self._ended():
+                attempts += self._skip("member", 0, member, _HAS_ENDED)
+                continue
             if member not in states or not leader:  # an election fails the probe of the timestamps
                 attempts.append(Attempt("member", 0, member, leader, _NO_STATE if leader else "PD has no leader"))
                 continue
@@ -133,6 +154,8 @@ class FirstLookProbe:
         failures = {answer.outcome for answer in answers.values() if isinstance(answer, Answer)} - {"not-leader"}
         if "unsupported" in failures:
             return self._skip("agreement", route.id, "", _NO_STATE)
+        if failures and any(store in self._ended() for store in route.peers):
+            return self._skip("agreement", route.id, "", _HAS_ENDED)
         if failures:
             return [Attempt("agreement", route.id, error=_NO_STATE)]
         states = {store: answer for store, answer in answers.items() if isinstance(answer, ReplicaState)}
@@ -204,6 +227,7 @@ class FirstLookProbe:
         if safe.ts >= goal:
             return [self._judged(Attempt(*subject, leader), 0)]
         if excuse := self._why_not_promised(safe, is_follower=store != leader, has_lock=goal != self._present):
+            self._unpromised.add(subject)
             return [Attempt(*subject, leader, excuse)]
         behind = f"{safe.ts}, {((goal - safe.ts) >> LOGICAL_BITS) / 1000:.1f} s" if safe.ts else "0, and so"
         error = f"it is {behind} behind {what}{', and the replica has paused it' if safe.is_paused else ''}"
@@ -218,6 +242,10 @@ class FirstLookProbe:
             return "a lock keeps the leader from renewing it"
         # A store drops the timestamps of all its regions for as long as their locks exceed that quota.
         return "resolved-ts.memory-quota may stop it" if self._timers.limits_resolver else ""
+
+
+def _tally(reasons: dict[Subject, str]) -> dict[str, int]:
+    return dict(Counter(f"{_NAMES[kind]} ({why})" for (kind, _, _), why in sorted(reasons.items())))
 
 
 def _attempt(subject: Subject, route: Route, leader: str, error: str, mark: int = 0) -> Attempt:

@@ -14,6 +14,7 @@ from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE
 from quorumquake.harness.records.stalls.settling import SettleResult
 from quorumquake.harness.stalls.comparison import compare_replicas
 from quorumquake.harness.stalls.locks import LockProbe
+from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import Prober
 from quorumquake.harness.stalls.regions import RegionProbe
 
@@ -22,7 +23,10 @@ _LAST_TRIES_NS: Final = 10 * SECOND  # after the bound, in which a request to an
 
 
 async def wait_until_settled(
-    find_obstacles: Callable[[], Awaitable[list[str]]], patience_s: float, is_hopeless: Callable[[], bool] = bool
+    find_obstacles: Callable[[], Awaitable[list[str]]],
+    patience_s: float,
+    is_hopeless: Callable[[], bool] = bool,
+    notice: WaitNotice | None = None,
 ) -> list[str]:
     """Call ``find_obstacles`` until it finds none, or their number has not fallen for ``patience_s``.
 
@@ -37,11 +41,14 @@ async def wait_until_settled(
             deadline = clock.time() + patience_s
         elif clock.time() >= deadline:
             break
+        elif notice:
+            left_s = deadline - clock.time()
+            notice.waits(obstacles[0], round((patience_s - left_s) * SECOND), round(left_s * SECOND))
     return obstacles
 
 
 async def settle(
-    prober: Prober, locks: LockProbe, keys: Sequence[bytes], safe_point: int, end_key: bytes = b""
+    prober: Prober, notice: WaitNotice, locks: LockProbe, keys: Sequence[bytes], safe_point: int, *, end_key: bytes
 ) -> SettleResult:
     """Probe the cluster as the faults left it, then under each other leader, and then compare the replicas."""
     regions = RegionProbe(prober, keys, end_key)
@@ -57,11 +64,11 @@ async def settle(
         return any(stall.proof and stall.counted >= prober.bound_ns + _LAST_TRIES_NS for stall in stalls)
 
     await prober.probes.cancel_orders()  # PD would go on with the orders of the last faults
-    unsettled = await wait_until_settled(find_all_obstacles, patience_s, has_stalled)
+    unsettled = await wait_until_settled(find_all_obstacles, patience_s, has_stalled, notice)
     for _ in range(max((len(route.voters[0]) for route in prober.routes), default=0) - 1):
         if unsettled or not await regions.move_leaders():
             break
-        unsettled = await wait_until_settled(regions.look, patience_s, has_stalled)
+        unsettled = await wait_until_settled(regions.look, patience_s, has_stalled, notice)
     settled = regions.settled()
     return SettleResult(
         regions=len(settled),

@@ -163,13 +163,15 @@ class FirstLook(msgspec.Struct, frozen=True, tag="first-look"):
 
     Attributes:
         passed: how many subjects of each kind have passed.
-        unjudged: how many have no verdict, by their name and the reason.
+        unjudged: how many the cluster cannot show or does not promise, by their name and the reason.
+        undecided: likewise, how many have neither passed nor proved a stall in their time.
     """
 
     start: int
     end: int
     passed: dict[str, int]
     unjudged: dict[str, int]
+    undecided: dict[str, int] = {}
 
 
 class End(msgspec.Struct, frozen=True, tag="end"):

@@ -1,6 +1,8 @@
 """The look before the first write of ``settle``, on the simulated cluster. A write cures each planted bug."""
 
 import asyncio
+import itertools
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -11,9 +13,14 @@ from quorumquake.cluster.api.stalls import Answer, MetLock, SafeTs
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.tikv.settings.timers import timers_of
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.interfaces import Watcher
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.stalls.bound import Timers
+from quorumquake.harness.records.stalls.probes import PROBES, FirstLook
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge
+from quorumquake.harness.stalls import feature
 from quorumquake.harness.stalls.feature import Stalls
 
 RUN_S = 60
@@ -36,6 +43,12 @@ class Bench:
         self._patch(SimProbes, "write", cure)
         self._patch(Stalls, "_looks_first", True)
         self._patch(Stalls, "_watch", lambda *_: asyncio.sleep(0))
+        self._patch(Watcher, "say", lambda _, sentence: self._hear(sentence))
+        self.waits = []  # when each was announced, and its longest length, in seconds
+
+    def _hear(self, sentence):
+        if "suspected stall" in sentence:
+            self.waits.append((asyncio.get_running_loop().time(), int(re.search(r"\d+", sentence)[0])))
 
     def plant(self, method, wrong, applies=lambda route, store, *_: (route.id, store) == (1, "kv3")):
         right = getattr(SimProbes, method)
@@ -50,8 +63,11 @@ class Bench:
         if timers:
             self._patch(SimCluster, "_timers", lambda _: timers)
         usual = {"probes": True, "nemesis": "none", "rate": 0.3, "time_limit": f"{RUN_S}s", "seed": 1}
-        results, _ = simulate_and_judge(make_spec("bank", **usual | options))
-        return next(verdict for verdict in results.verdicts if verdict.checker == "progress")
+        results, history = simulate_and_judge(make_spec("bank", **usual | options))
+        for entry in PROBES.read(None, history.attachments):
+            if isinstance(entry, FirstLook):
+                self.look, self.look_s = entry, (entry.end - entry.start) / SECOND
+        return next((verdict for verdict in results.verdicts if verdict.checker == "progress"), None)
 
 
 @pytest.fixture
@@ -100,19 +116,82 @@ def test_a_stall_that_a_write_cures_is_found(bench, bug):
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_a_deadline_that_exceeds_the_run_is_not_judged(bench, bug):
-    bench.plant(*BUGS[bug][1:])
+def test_a_short_run_waits_out_the_deadline_and_says_so(bench, bug):
+    name, *planted = BUGS[bug]
+    bench.plant(*planted)
     progress = bench.progress(time_limit="5s")
-    assert progress.valid is True
-    assert "exceeds the run" in progress.details[MEASURED]
-    assert "exceeds the run" in progress.details[UNJUDGED]
+    assert (progress.valid, set(progress.counts), progress.details[UNJUDGED]) == (False, {name}, "")
+    said_at, most_s = bench.waits[0]
+    assert said_at < bench.look.end / SECOND <= said_at + most_s
 
 
-@pytest.mark.parametrize(("hibernates", "valid"), [(True, True), (False, False)])
-def test_a_hibernating_region_has_until_its_checks_for_a_stale_state(bench, hibernates, valid):
+def test_a_run_without_a_failed_probe_looks_briefly_and_announces_no_wait(bench):
+    assert bench.progress(time_limit="5s").valid is True
+    assert (bench.look_s <= 4, bench.waits) == (True, [])
+
+
+@pytest.mark.parametrize(
+    "planted",
+    [BUGS["log behind"][1:], BUGS["safe timestamp stands still"][1:], ("replica", lambda _: Answer("timeout"))],
+)
+def test_the_wait_ends_as_soon_as_a_failed_probe_passes(bench, planted):
+    began = []
+
+    def is_early(route, store, *_):
+        began.append(asyncio.get_running_loop().time())
+        return (route.id, store) == (1, "kv3") and began[-1] < began[0] + 10
+
+    bench.plant(*planted, is_early)
+    progress = bench.progress(time_limit="5s")
+    assert (progress.valid, progress.details[UNJUDGED]) == (True, "")
+    assert 10 <= bench.look_s <= 14
+
+
+@pytest.mark.parametrize(
+    ("planted", "valid"),
+    [
+        (("replica", lambda _: Answer("timeout")), "unknown"),
+        (("safe_ts", lambda _: Answer("unreachable")), "unknown"),
+        (("member_state", lambda _: "no answer", "pd2".__eq__), "unknown"),
+        (("replica", lambda _: Answer("unsupported")), True),
+        (("safe_ts", lambda _: Answer("unsupported")), True),
+    ],
+)
+def test_a_probe_that_fails_itself_is_unknown_unless_the_cluster_cannot_offer_it(bench, planted, valid):
+    bench.plant(*planted)
+    assert bench.progress(time_limit="5s").valid == valid
+    assert (bench.look_s <= 4) == (valid is True)
+
+
+def test_a_replica_that_creeps_for_ever_is_unknown(bench):
+    applied = itertools.count(-1000)
+    bench.plant("replica", lambda state: replace(state, role="follower", applied=next(applied)))
+    assert bench.progress(time_limit="5s").valid == "unknown"
+
+
+@pytest.mark.parametrize("hibernates", [True, False])
+def test_a_hibernating_region_has_until_its_checks_for_a_stale_state(bench, hibernates):
     bench.plant(*BUGS["PD has another leader"][1:])
     bench.plant("replica", lambda state: replace(state, hibernates=hibernates), always)
-    assert bench.progress(replace(QUICK, stale_check_ms=RUN_S * 1000)).valid is valid
+    timers = replace(QUICK, stale_check_ms=10_000)
+    assert bench.progress(timers, time_limit="5s").valid is False
+    assert (bench.look_s > (timers.route_ms + timers.sleep_ms) / 1000) == hibernates
+
+
+@pytest.mark.parametrize(("has_ended", "valid"), [(False, "unknown"), (True, None)])
+def test_default_probes_that_fail_are_unknown_unless_a_server_has_ended(bench, monkeypatch, has_ended, valid):
+    def by_default(self, spec, settings, right=Stalls.__init__):
+        right(self, spec, settings)
+        settings.settles = False
+
+    def fail(_):
+        raise EnvironmentFailure("the program of the probes has ended")
+
+    monkeypatch.setattr(Stalls, "__init__", by_default)
+    monkeypatch.setattr(feature, "_down_for_good", lambda _: ["kv1"] * has_ended)
+    bench.plant("routes", fail, always)
+    progress = bench.progress(time_limit="5s")
+    assert (progress and progress.valid) == valid
 
 
 @pytest.mark.parametrize(("lock_ts", "valid"), [(6, True), (7, False)])
