@@ -433,7 +433,7 @@ _OF_CLUSTER: Final = {
 }  # fmt: skip
 
 _OF_STALLS: Final = {
-    "stalled-region": Description("progress", "Stalled region",
+    "stalled-region": Description("progress, takeover", "Stalled region",
         "A region did not serve within the bound, although its majority was healthy and connected.", timed=True),
     "stalled-key": Description("progress", "Stalled key",
         "A key could not be read and locked within the bound, although its region served and no live lock held it.",
@@ -441,7 +441,7 @@ _OF_STALLS: Final = {
     "stalled-replica": Description("progress", "Stalled replica",
         "After the faults, a replica applied nothing although it was behind, or served no read, within the bound.",
         timed=True),
-    "stalled-timestamps": Description("progress", "Stalled timestamps",
+    "stalled-timestamps": Description("progress, takeover", "Stalled timestamps",
         "PD gave no current timestamp within the bound, although its majority was healthy and connected.", timed=True),
     "stalled-resolved-ts": Description("progress", "Stalled resolved timestamp",
         "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back.",

@@ -1,6 +1,6 @@
 """The checker of a drill: it measures, and leaves anomalies such as a loss to the checkers of the workload."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
@@ -14,6 +14,7 @@ from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.drill.service import Load, has_failures, why_no_baseline
 from quorumquake.checkers.payments.audit import audit_of
+from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import READ
 from quorumquake.harness.core.text import count, listed, lower_first, printable
@@ -23,6 +24,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.entries import DRILL, Begin, Entry
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Row, Table
+from quorumquake.harness.records.stalls.takeovers import Vacancy
 
 _MOST_DUE: Final = 1_000_000  # the most payments that were due but never began; each takes memory
 
@@ -30,18 +32,22 @@ _MOST_DUE: Final = 1_000_000  # the most payments that were due but never began;
 class DrillChecker:
     """Puts the ``Table`` of a drill into the details of its verdict, from the history and the record alone.
 
-    The verdict is unknown if a row is unknown, a row that the user named did not run, or the record is damaged or cut.
+    The verdict is unknown if a row lacks figures, a named row did not run, or the record is damaged or cut.
 
     Args:
         entries: ``DRILL.read(...)``.
         workload: names the accounts of each operation.
         balance: the initial balance of each account; only a disaster needs it.
+        vacancies: ``TAKEOVERS.read(...)``.
     """
 
     name = DRILL_CHECKER
 
-    def __init__(self, entries: Iterable[Entry], workload: NamesAccounts, balance: int = 0) -> None:
+    def __init__(
+        self, entries: Iterable[Entry], workload: NamesAccounts, balance: int = 0, vacancies: Iterable[Vacancy] = ()
+    ) -> None:
         self._entries = entries
+        self._vacancies = vacancies
         self._balance = balance
         self._workload = workload
 
@@ -53,8 +59,9 @@ class DrillChecker:
             return Verdict(self.name, "unknown", note=record.damage or f"{DRILL.name} ends before the drill began")
         if record.begin.payments * history.time[-1] / SECOND > _MOST_DUE + 100 * history.n:
             return Verdict(self.name, "unknown", note=f"the rate in {DRILL.name} does not fit the history")
-        table = _Drill(record, record.begin, history, self._workload).table(self._balance)
-        unknown = [row for row in table.rows if row.state == "unknown"]
+        table = _Drill(record, record.begin, history, self._workload).table(self._balance, readable(self._vacancies))
+        # An unknown row with figures had no takeover, which has a verdict of its own.
+        unknown = [row for row in table.rows if row.state == "unknown" and row.down is None]
         missed = [row for row in table.rows if row.failure in record.skipped and record.skipped[row.failure].is_named]
         note = record.damage
         if unknown and not note:
@@ -91,7 +98,7 @@ class _Drill:
         self._baseline = self._load.service(*self._usual_time) if self._usual_time else None
         self._meter = Meter(record, payments, reads, self._load, self._money, self._baseline, self._is_final)
 
-    def table(self, balance: int) -> Table:
+    def table(self, balance: int, vacancies: Sequence[Vacancy]) -> Table:
         record = self._record
         writes: dict[str, Downtime] = {}
         rows = {name: self._row_without_start(name) for name in self._begin.failures}
@@ -104,7 +111,9 @@ class _Drill:
         for name, period in zip(record.started, periods_of(times), strict=True):
             if name in writes:
                 own = (0, NEVER) if name in DISASTERS else period
-                rows[name] = self._meter.row(record.started[name], record.ended[name], writes[name], own)
+                started, ended = record.started[name], record.ended[name]
+                row = self._meter.row(started, ended, writes[name], own)
+                rows[name] = with_vacancies(row, vacancies, (started.time, ended.time), is_drill=True)
             if name in DISASTERS and record.struck:
                 rows[name] = with_aftermath(rows[name], self._history, record, self._audit, balance)
         first_start = min((started.time for started in record.started.values()), default=NEVER)

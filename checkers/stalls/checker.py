@@ -45,7 +45,7 @@ DIVERGED: Final = "diverged-records"
 UNJUDGED: Final = "unjudged"  # in the details: the probes of the first look that have no verdict
 _OF_LIBRARY: Final = "stalled-library"
 _MOST_VOTERS: Final = 12  # the search for a majority is exponential in them
-_FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
+FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
 
 
 class StallChecker:
@@ -82,7 +82,7 @@ class StallChecker:
             if stall.last.kind == "library" and of_library is True:
                 continue
             if stall.proof is None or not begin.knows_faults:
-                doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else _FOREIGN}")
+                doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else FOREIGN}")
             else:
                 text = explain(stall, faults)
                 add_timed(found, name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))

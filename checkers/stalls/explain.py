@@ -83,12 +83,11 @@ def explain(stall: Stall, faults: Sequence[InjectedFault]) -> str:
     proof = stall.proof
     assert proof is not None
     although = f"{proof.node} served direct requests" if proof.kind == "library" else "a majority was healthy"
-    replicas = "; ".join(f"{node}: {_state(state)}" for node, state in sorted((proof.replicas or {}).items()))
     sentences = [
         f"{summary_of(stall)}, although {although}; the bound is {stall.bound_ns / SECOND:g} s.",
-        _cause(stall, faults),
+        cause_of(stall.start, faults),
         last_error(name_of(stall), facts_of(stall)),
-        f"At the bound, the {'replicas' if proof.region else 'members'} said: {replicas}.",
+        describe_replicas(proof.region, proof.replicas or {}),
         "It then recovered while the probes went on." if stall.has_recovered else "",
     ]
     return " ".join(filter(None, sentences))
@@ -106,13 +105,20 @@ def describe_probes(numbers: Mapping[str, int]) -> str:
     return ", ".join(f"{number} x {printable(what, 200)}" for what, number in numbers.items())
 
 
-def _cause(stall: Stall, faults: Sequence[InjectedFault]) -> str:
-    earlier = [fault for fault in faults if fault.error is None and fault.start_ns <= stall.start]
+def describe_replicas(region: int, replicas: Mapping[str, ReplicaState | str]) -> str:
+    """Return a sentence on what the replicas of a region, or the members of PD, said at the bound."""
+    states = "; ".join(f"{printable(node)}: {_state(state)}" for node, state in sorted(replicas.items()))
+    return f"At the bound, the {'replicas' if region else 'members'} said: {states}."
+
+
+def cause_of(start: int, faults: Sequence[InjectedFault]) -> str:
+    """Return a sentence on the fault under or after which a stall began."""
+    earlier = [fault for fault in faults if fault.error is None and fault.start_ns <= start]
     if not earlier:
         return "No fault preceded it."
-    fault = max(earlier, key=lambda fault: (min(fault.end_ns, stall.start), fault.start_ns))
+    fault = max(earlier, key=lambda fault: (min(fault.end_ns, start), fault.start_ns))
     name = f"{fault.kind} on {listed(fault.targets)}" if fault.targets else fault.kind
-    if fault.end_ns > stall.start:
+    if fault.end_ns > start:
         return f"It began under the fault {name}, in force since {instant(fault.start_ns)}."
     return f"The last fault before it was {name}, which ended at {instant(fault.end_ns)}."
 

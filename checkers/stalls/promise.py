@@ -98,13 +98,18 @@ class Circumstances:
         return bool(node) and node not in self._faults.gone and node not in self._faults.weak
 
     def _are_linked(self, a: str, b: str) -> bool:
-        return (a, b) not in self._faults.cuts and (b, a) not in self._faults.cuts
+        return are_linked(self._faults, a, b)
 
     def _can_follow(self, node: str, leader: str) -> bool:
         return self._is_healthy(node) and self._are_linked(node, leader)
 
     def _is_cut_off(self, leader: str, nodes: Collection[str]) -> bool:
         return not any(self._are_linked(leader, node) for node in nodes)
+
+
+def are_linked(faults: Conditions, a: str, b: str) -> bool:
+    """Return whether messages pass between two servers in both directions."""
+    return (a, b) not in faults.cuts and (b, a) not in faults.cuts
 
 
 def _acting_leaders(attempt: Attempt) -> set[str]:

@@ -28,6 +28,7 @@ from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
 from quorumquake.harness.records.drill.entries import DRILL, Entry
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
 from quorumquake.nemesis.registry import ALL
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
@@ -177,7 +178,8 @@ class Drill(RecordedCheck):
 
     def judges(self, case: CheckCase) -> list[Checker]:
         workload = cast("Payments", case.workload)
-        checkers: list[Checker] = [DrillChecker(_entries(case), workload, BALANCE)]
+        vacancies = TAKEOVERS.read(case.folder, case.history.attachments)
+        checkers: list[Checker] = [DrillChecker(_entries(case), workload, BALANCE, vacancies)]
         return [*checkers, DisasterChecker(_entries(case), workload, BALANCE)] if self._has_disaster else checkers
 
     @property

@@ -50,7 +50,8 @@ def _gap(drill: DrillResult) -> str:
     if lacking:
         which = listed([row.failure for row in lacking]) if len(lacking) < 4 else count(len(lacking), "failure")
         always = " in every repeat" if any(row.measured for row in lacking) else ""
-        return f"{which} {'was' if len(lacking) == 1 else 'were'} not measured{always}"
+        why = f", because {lacking[0].why}" if len({row.why for row in lacking}) == 1 and not always else ""
+        return f"{which} {'was' if len(lacking) == 1 else 'were'} not measured{always}{why}"
     undecided = [limit.text for limit in drill.limits if limit.verdict == "unknown"]
     return f"the drill does not decide {listed(undecided)}" if undecided else ""
 

@@ -50,6 +50,7 @@ _NAMES: Final = (
     "rules.message_recording:MessageRecording",  # after the features that lower a safe point
     "features.exits:ExitWatch",
     "lab.costs:LabCosts",  # before Live, which needs its ``watched_keys``
+    "stalls.takeovers:Takeovers",
     "live.feature:Live",
     "features.asked_setup:AskedSetup",  # after ReachWatch, whose counts it reads
     "features.written_faults:WrittenFaults",

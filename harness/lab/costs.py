@@ -5,8 +5,10 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from quorumquake.checkers.lab.costs import fault_id, measure_lab
+from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
@@ -24,6 +26,7 @@ from quorumquake.harness.records.drill.entries import Begin, Entry, Event, Regio
 from quorumquake.harness.records.lab import LAB, Rate
 from quorumquake.harness.records.live import Cost, Snapshot
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
 from quorumquake.reports.lab.section import lab_sections
 from quorumquake.reports.lab.words import sentence, title_of
 from quorumquake.workloads.payments import Payments
@@ -133,7 +136,7 @@ class LabCosts(RecordedCheck):
         if self._why_unknown and self._first_fault is not None:
             why = sentence(self._why_unknown)
             costs = [Cost([], "All faults", self._first_fault / SECOND, is_final=True, why_unknown=why)]
-        return msgspec.structs.replace(snapshot, costs=costs)
+        return replace(snapshot, costs=costs)
 
     # The check and the report.
 
@@ -162,4 +165,10 @@ def _measure(case: CheckCase) -> Costs:
     rates = [entry for entry in LAB.read(folder, history.attachments) if isinstance(entry, Rate)]
     if not rates or not all(0 < each.rate <= 1e6 for each in rates):
         raise UnusableRecord(f"{LAB.name} has no usable rate")
-    return measure_lab(history, COSTS.read(folder, history.attachments), rates, case.workload, title_of)
+    costs = measure_lab(history, COSTS.read(folder, history.attachments), rates, case.workload, title_of)
+    vacancies = readable(TAKEOVERS.read(folder, history.attachments))
+    groups = [
+        replace(each, row=with_vacancies(each.row, vacancies, (each.start_ns, each.end_ns), is_drill=False))
+        for each in costs.groups
+    ]
+    return replace(costs, groups=groups)

@@ -6,6 +6,7 @@ run; its *first look* writes nothing, because a write can cure a stall. Stored r
 
 Start at ``feature.py``. ``prober.py`` runs the sweeps, ``watch.py`` chooses the probes beside the workload, and
 ``steps.py`` has the steps of ``settle``. The probes reach real and simulated servers through ``cluster/api/stalls.py``.
+``takeovers.py`` is a second, smaller check for drills and labs: it sends no probe; see ``elections.py``.
 This package only records; ``checkers.stalls`` judges. An effect of a fault excuses every stall unless it states its
 ``harm``.
 """

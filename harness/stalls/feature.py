@@ -8,9 +8,11 @@ from typing import Any
 
 import msgspec
 
+from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stalls import settling
-from quorumquake.checkers.stalls.checker import NAME, StallChecker
+from quorumquake.checkers.stalls.checker import NAME, StallChecker, add_timed
+from quorumquake.checkers.stalls.explain import name_of, summary_of
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
@@ -26,7 +28,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.records.stalls.probes import PROBES, Begin, Conditions, End
+from quorumquake.harness.records.stalls.probes import PROBES, Begin, End, Subject
 from quorumquake.harness.records.stalls.settling import SweptLock
 from quorumquake.harness.stalls.first_look import FirstLookProbe
 from quorumquake.harness.stalls.locks import LockProbe
@@ -34,15 +36,10 @@ from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import Prober
 from quorumquake.harness.stalls.record import ProbeRecord
 from quorumquake.harness.stalls.steps import PATIENCE, settle
-from quorumquake.harness.stalls.surroundings import FaultWatch, KeyWatch
+from quorumquake.harness.stalls.surroundings import FaultWatch, KeyWatch, creates_cluster, show_live, watches
 from quorumquake.harness.stalls.watch import Watch
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.workloads.parts.registry import prefix_of
-
-
-def _watches(spec: RunSpec) -> bool:
-    """Return whether probes run beside the workload, and not only after it."""
-    return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
 
 
 class Stalls(RecordedCheck):
@@ -58,11 +55,11 @@ class Stalls(RecordedCheck):
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
-        settings.settles |= _watches(spec) or needs_setup(spec.nemesis, Setup.SETTLING)
+        settings.settles |= watches(spec) or needs_setup(spec.nemesis, Setup.SETTLING)
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return _watches(spec) or spec.docker is not None
+        return watches(spec) or spec.docker is not None
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -76,7 +73,7 @@ class Stalls(RecordedCheck):
 
     @property
     def _creates_cluster(self) -> bool:
-        return self.spec.simulated or self.spec.cluster_choice.new_servers
+        return creates_cluster(self.spec)
 
     @property
     def _looks_first(self) -> bool:
@@ -127,11 +124,12 @@ class Stalls(RecordedCheck):
                 return False
         self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
         self._faults = FaultWatch()
-        self._sites = facilities_of(self.run.cluster).sites
+        self._conditions = partial(self._faults.conditions_in, self.run)
         self._keys = KeyWatch(self.run.workload)
         self._prober: Prober | None = None
         self._watching = asyncio.Lock()
         self._is_settling = False
+        self._shown: dict[Subject, int] = {}  # the start of the last stall on the live page
         self._safe_point = 0
         self._failure = ""
         return True
@@ -146,7 +144,7 @@ class Stalls(RecordedCheck):
             self._record = self._open_record(stack)
             with self._noting_failure():
                 self._probes = await self._open_probes(stack)
-            if _watches(self.spec):
+            if watches(self.spec):
                 self.run.watcher.say(f"the bound for stalls is {self._record.begin.timers.describe()}")
             try:
                 yield
@@ -181,7 +179,7 @@ class Stalls(RecordedCheck):
         if self._probes is None:
             return None
         self._prober = Prober(self._probes, self._record, clock, self._conditions, self._prefix)
-        return self._watch(self._prober) if _watches(self.spec) else None
+        return self._watch(self._prober) if watches(self.spec) else None
 
     async def _watch(self, prober: Prober) -> None:
         watch = Watch(prober, self._keys, prefix_of(self.run.workload), self.settings.lone_key, self._is_under_fault)
@@ -189,19 +187,21 @@ class Stalls(RecordedCheck):
             with self._noting_failure():
                 while not self._is_settling:
                     await prober.sweep(watch.probe)
+                    self._show_stalls(prober)
+
+    def _show_stalls(self, prober: Prober) -> None:
+        """Show each newly proved stall of the servers. The library's own need not count."""
+        found = FoundAnomalies()
+        for subject, stall in prober.stalls.current.items():
+            is_certain = stall.proof and stall.last.kind != "library" and self._creates_cluster
+            if is_certain and self._shown.get(subject) != stall.start:
+                self._shown[subject] = stall.start
+                add_timed(found, name_of(stall), f"{summary_of(stall)}.", stall.start, stall.end)
+        show_live(self.run, found.anomalies)
 
     def _is_under_fault(self) -> bool:
         """Return whether a fault is in force. The nemesis lists one before its injection is complete."""
         return bool(self.run.nemesis and self.run.nemesis.in_force()) and not self._faults.is_starting
-
-    def _conditions(self) -> Conditions:
-        nemesis = self.run.nemesis
-        if nemesis is None:
-            return Conditions()
-        second_site = self._sites.second if self._sites else ()
-        if not self._sites and self.run.watch and self.run.watch.sync_state:  # any of the user's nodes may be there
-            second_site = [node.name for node in self.run.cluster.nodes]
-        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force(), second_site)
 
     def limit_safe_point(self, ts: int) -> int:
         self._safe_point = max(self._safe_point, ts)
@@ -257,7 +257,7 @@ class Stalls(RecordedCheck):
         own: list[Checker] = []
         # The runs of earlier versions have no probes.
         folder = case.folder
-        if _watches(self.spec) or (folder and (PROBES.path(folder).exists() or settling.had_probes(case.history))):
+        if watches(self.spec) or (folder and (PROBES.path(folder).exists() or settling.had_probes(case.history))):
             own.append(StallChecker(PROBES.read(folder, case.history.attachments)))
         if SETTLE in case.history.f_names:
             own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))

@@ -7,14 +7,38 @@ from itertools import chain
 from typing import Final
 
 from quorumquake.checkers.stalls.sweeps import LIBRARY_FAILURES
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.feature import Run
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.records.stalls.probes import Conditions
 from quorumquake.nemesis.active_faults import ActiveFault
 from quorumquake.workloads.parts.registry import traits_of
 
 MOST_KEYS: Final = 64  # in each group: the workload's first ones, those that it wrote last, and those that fail
 _NO_ANSWER: Final = ("timeout", "unavailable", "undetermined", "lock-timeout")
+
+
+def watches(spec: RunSpec) -> bool:
+    """Return whether probes run beside the workload, and not only after it."""
+    return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
+
+
+def creates_cluster(spec: RunSpec) -> bool:
+    """Return whether the run knows the timers of its cluster, and all that disturbs it."""
+    return spec.simulated or spec.cluster_choice.new_servers
+
+
+def show_live(run: Run, stalls: Iterable[Anomaly]) -> None:
+    """Show proved stalls on the live page, unless the final check may accept them. A page must not stop a run."""
+    spec = run.features.spec
+    if spec.live and not spec.fail_fast and not run.features.settings.accepts_anomalies:
+        for stall in stalls:
+            run.share_anomaly(stall)
 
 
 class FaultWatch:
@@ -34,6 +58,16 @@ class FaultWatch:
     def is_starting(self) -> bool:
         """Whether the injection of a lasting fault is under way."""
         return any(f.startswith("start-") for f, _ in self._under_way)
+
+    def conditions_in(self, run: Run) -> Conditions:
+        """Return ``conditions`` for the faults of a run."""
+        if (nemesis := run.nemesis) is None:
+            return Conditions()
+        sites = facilities_of(run.cluster).sites
+        second_site = sites.second if sites else ()
+        if not sites and run.watch and run.watch.sync_state:  # any of the user's nodes may be there
+            second_site = [node.name for node in run.cluster.nodes]
+        return self.conditions(nemesis.in_force(), nemesis.maybe_in_force(), second_site)
 
     def conditions(
         self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault], second_site: Collection[str] = ()

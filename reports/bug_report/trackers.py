@@ -9,6 +9,7 @@ from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
 from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.stalls.checker import NAME as PROGRESS
+from quorumquake.checkers.stalls.takeovers import NAME as TAKEOVER
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
@@ -84,7 +85,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
         return library_tracker(library)
     if anomaly.name == "stalled-library":
         return library_tracker(library)
-    if verdict.checker == PROGRESS:  # the probes use no library
+    if verdict.checker in (PROGRESS, TAKEOVER):  # the probes use no library
         is_of_members = anomaly.name == "stalled-agreement" and not anomaly.about.regions
         return PD if anomaly.name == "stalled-timestamps" or is_of_members else TIKV
     tracker = PD if results.workload == "tso" else TIKV

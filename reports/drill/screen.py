@@ -118,7 +118,8 @@ def legend(lines: Sequence[Line], runs: int, ranges: str = "below") -> Iterator[
     for column, words in (("lost", "Lost: payments (money)."), ("in-doubt", "In doubt: payments (committed).")):
         if any(line.cells[column].part for line in lines if line.cells):
             yield words
-    downs = [down for line in lines for row in line.rows for down in (row.down, row.reads_down) if down]
+    measured = [row for line in lines for row in line.rows if row.state == "measured"]
+    downs = [down for row in measured for down in (row.down, row.reads_down) if down]
     if any(down.state in NO_FAILOVER for down in downs):
         yield f"{'> or +' if runs > 1 else '>'} under down: not back while the fault lasted."
 
