@@ -61,7 +61,7 @@ class _Recorder:
 
     def __init__(self) -> None:
         self.truth = FaultTruth()
-        self._loop: Any = None  # set from the first operation of the nemesis until the cluster closes
+        self._loop: Any = None  # set from the first operation of the nemesis until the cluster stops
         self._origin = 0
         self._open: dict[int, list[dict[str, Any]]] = {}
 
@@ -132,7 +132,7 @@ def recording_faults() -> Iterator[FaultTruth]:
         (SimNetwork, ("cut", "mend", "degrade"), _looking_after, recorder.of_link),
         (Disk, ("__setattr__",), _looking_after, recorder.of_disk),
         (NemesisClient, ("invoke",), _looking_before, recorder.of_operation),
-        (SimCluster, ("close",), _looking_before, recorder.of_end),
+        (SimCluster, ("stop",), _looking_before, recorder.of_end),
     )
     with pytest.MonkeyPatch.context() as patch:
         for owner, names, wrap, look in hooks:
