@@ -12,7 +12,7 @@ from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.stalls.availability import Availability
 from quorumquake.checkers.stalls.explain import (
     describe_look,
-    describe_unjudged,
+    describe_probes,
     explain,
     facts_of,
     name_of,
@@ -45,7 +45,7 @@ DIVERGED: Final = "diverged-records"
 UNJUDGED: Final = "unjudged"  # in the details: the probes of the first look that have no verdict
 _OF_LIBRARY: Final = "stalled-library"
 _MOST_VOTERS: Final = 12  # the search for a majority is exponential in them
-_FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
+FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
 
 
 class StallChecker:
@@ -82,10 +82,11 @@ class StallChecker:
             if stall.last.kind == "library" and of_library is True:
                 continue
             if stall.proof is None or not begin.knows_faults:
-                doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else _FOREIGN}")
+                doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else FOREIGN}")
             else:
                 text = explain(stall, faults)
                 add_timed(found, name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))
+        doubts += _doubts_of(look)
 
         details = availability.details() | {"bound_ms": begin.bound_ms, "bound": begin.timers.describe()}
         if not any(row["region"] and row["served"] for row in details["availability"]):
@@ -117,8 +118,13 @@ class StallChecker:
             yield End(f"{PROBES.name} ends before the probes did")
 
 
+def _doubts_of(look: FirstLook | None) -> list[str]:
+    undecided = describe_probes(look.undecided) if look else ""
+    return [f"probes without a write neither passed nor proved a stall: {undecided}"] if undecided else []
+
+
 def _with_look(measured: str, look: FirstLook | None) -> dict[str, str]:
-    return {MEASURED: f"{measured}; {describe_look(look)}", UNJUDGED: describe_unjudged(look)} if look else {}
+    return {MEASURED: f"{measured}; {describe_look(look)}", UNJUDGED: describe_probes(look.unjudged)} if look else {}
 
 
 def _without_repeats(stalls: list[Stall]) -> Iterator[Stall]:

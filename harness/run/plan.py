@@ -277,6 +277,7 @@ def spec_of(
         extends=asked.may_extend,
         accepted=asked.accepted,
         has_auto_rate=asked.has_auto_rate,
+        named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
         added_commits=added_commits,
     )
 
