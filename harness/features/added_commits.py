@@ -1,31 +1,12 @@
 """Lets a run in Docker commit as TiDB does, in two phases, asynchronously and in one phase, unless the user chooses."""
 
-from typing import Final
-
 from quorumquake.checkers.run.coverage import Coverage, modes_missed
 from quorumquake.harness.config.option_types import MIXED
-from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.text import either
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.modes import MIXED_COMMITS
-from quorumquake.workloads.parts.registry import traits_of, workload_class
-
-_LIBRARY: Final = "client-go"
-_OUR_WORKLOADS: Final = "quorumquake.workloads."
-
-
-def can_mix_commits(options: RunOptions) -> bool:
-    """Return whether a run can mix the ways to commit without meeting a known bug of its client library.
-
-    A user's workload may insert a key and delete it in one transaction. With async commit, client-go can then report a
-    failure for a transaction that commits (tidb#69832). A drill compares times, so it keeps one way.
-    """
-    in_docker = options.cluster_choice.kind == "docker" and options.uses_library
-    if not in_docker or options.used_library != _LIBRARY or options.drill:
-        return False
-    workload = workload_class(options.workload)
-    return workload.__module__.startswith(_OUR_WORKLOADS) and traits_of(workload).has_transactions
 
 
 class AddedCommits(Feature):

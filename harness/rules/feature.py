@@ -67,13 +67,13 @@ class BrokenRules(AdvisoryCheck):
 
     async def _stop_at_broken_rule(self, folder: RunFolder) -> None:
         """Stop the run once two checks in a row show the same broken rule: the latest messages may be missing."""
-        before: dict[str | None, Anomaly] = {}
+        before: dict[str, Anomaly] = {}
         took_s = 0.0
         while True:
             await asyncio.sleep(LOOK_EVERY_S + _PAUSE_FACTOR * took_s)
             began = time.monotonic()
             try:
-                failing = {finding.rule: finding for finding in await asyncio.to_thread(self._failing_so_far, folder)}
+                failing = await asyncio.to_thread(self._failing_so_far, folder)
             except Exception:  # noqa: BLE001 (the files are still being written, and the check after the run decides)
                 failing = {}
             took_s = time.monotonic() - began
@@ -82,15 +82,16 @@ class BrokenRules(AdvisoryCheck):
                 return
             before = failing
 
-    def _failing_so_far(self, folder: RunFolder) -> list[Anomaly]:
-        """Return the broken rules of a run in progress that the final check will neither excuse nor accept."""
+    def _failing_so_far(self, folder: RunFolder) -> dict[str, Anomaly]:
+        """Return by label the broken rules so far that the final check will neither excuse nor accept."""
         check, results = Check(self.run.features), Results()
         history = history_of(check, folder)
         case = CheckCase(history, check.workload, CheckContext(), folder, lambda _: Verdict("", "unknown"))
         self.advise(results, case)
         is_strict = self.spec.broken_rules == "fail" and not self.spec.only_new
         found = [finding for advisory in results.advisories() for finding in advisory.found]
-        return [finding for finding in found if is_strict or self.weigh(finding, results, case).valid is False]
+        failing = (finding for finding in found if is_strict or self.weigh(finding, results, case).valid is False)
+        return {finding.rule or "": finding for finding in failing}
 
     def advise(self, results: Results, case: CheckCase) -> None:
         assert case.folder is not None  # a binary record exists only in a folder

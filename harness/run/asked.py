@@ -18,8 +18,16 @@ from quorumquake.harness.run.clusters import faults_on_hosts
 from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL, SETS
-from quorumquake.workloads.parts.registry import APPLICATION, mistake_option, options_in_file, workload_options
+from quorumquake.workloads.parts.registry import (
+    APPLICATION,
+    mistake_option,
+    options_in_file,
+    traits_of,
+    workload_class,
+    workload_options,
+)
 
+_OUR_WORKLOADS: Final = "quorumquake.workloads."
 _FIXES_LENGTH: Final = frozenset(("time-limit", "target", "epoch-size"))
 
 
@@ -80,6 +88,19 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
         has_auto_rate=has_auto_rate,
         accepted=read_known(Path(fields["known"])) if fields["known"] else (),
     )
+
+
+def can_mix_commits(options: RunOptions) -> bool:
+    """Return whether a run can mix the ways to commit without meeting a known bug of its client library.
+
+    A user's workload may insert a key and delete it in one transaction. With async commit, client-go can then report a
+    failure for a transaction that commits (tidb#69832). A drill compares times, so it keeps one way.
+    """
+    in_docker = options.cluster_choice.kind == "docker" and options.uses_library
+    if not in_docker or options.used_library != CLIENT_GO or options.drill:
+        return False
+    workload = workload_class(options.workload)
+    return workload.__module__.startswith(_OUR_WORKLOADS) and traits_of(workload).has_transactions
 
 
 def _nemesis_names(fields: Mapping[str, Any], cluster: ClusterChoice) -> tuple[str, ...]:

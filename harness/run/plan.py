@@ -36,11 +36,10 @@ from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import AddedFaults
-from quorumquake.harness.features.added_commits import can_mix_commits
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.asked import read_asked_run
+from quorumquake.harness.run.asked import can_mix_commits, read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import make_cluster, missing_capability
