@@ -19,7 +19,6 @@ from quorumquake.reports.words.advisory import advisory_title
 from quorumquake.reports.words.known_matches import KnownEntry, entries_of
 from quorumquake.reports.words.reach import missed_words
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS
-from quorumquake.reports.words.run_facts import planted_words
 from quorumquake.reports.words.verdicts import left_out_words, served_words
 
 STYLES: Final = {
@@ -34,9 +33,9 @@ _OF_DRILLS: Final = {"broken limit": "; a drill broke a limit", "unknown": "; a 
 _TEXT: Final = 1_000  # characters of an explanation
 
 
-def runs_headline(verdicts: Sequence[str], found: Sequence[str] = (), planted: str = "") -> str:
+def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
     """Count the runs by verdict, and name the anomalies ``found``: ``20 runs: 1 with an anomaly and 19 valid``."""
-    return f"{count(len(verdicts), 'run')}{planted}: {verdict_counts(Counter(verdicts), found)}"
+    return f"{count(len(verdicts), 'run')}: {verdict_counts(Counter(verdicts), found)}"
 
 
 def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
@@ -51,8 +50,7 @@ def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
     compared = (entry.headline.removeprefix("Unknown: ") for entry in outcomes.values() if entry.comparison)
     missed += "".join(f"; {headline.partition('; ')[0]}" for headline in compared)
     losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
-    planted = planted_words(run.planted or "" for run in runs)
-    return runs_headline([run.verdict for run in runs], found, planted) + missed + losses_words(losses)
+    return runs_headline([run.verdict for run in runs], found) + missed + losses_words(losses)
 
 
 def losses_words(runs: int) -> str:
