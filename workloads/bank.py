@@ -5,6 +5,7 @@ it read, so that a conflict is noticed at prewrite; a pessimistic one locks what
 serializable on a store with snapshot isolation.
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator, Pending, WorkloadOption
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
@@ -41,6 +42,7 @@ VIAS: Final = ("batch_get", "scan", "snapshot", "old-snapshot")  # how all accou
 VIAS_BY_SCANS: Final = {"forward": VIAS, "both": (*VIAS, "reverse-scan"), "reverse": ("reverse-scan",)}
 FINAL_VIAS: Final = ("batch_get", "scan", "snapshot")
 FINAL_ATTEMPTS: Final = 30
+STRAGGLER_NS: Final = 20 * SECOND  # after the first successful final read, in which other threads may try again
 RETRY_NS: Final = 500 * MILLISECOND
 OPEN_OR_CLOSE_CHANCE: Final = (1, 10)  # that a transfer creates or deletes a key; most must contend for existing ones
 IN_LAST_REGION_CHANCE: Final = (4, 10)  # the same for ``load=spread``, where one of four regions has such transfers
@@ -238,7 +240,8 @@ def transfer_readbacks(
 class FinalBankReads:
     """Every thread reads all accounts until a read succeeds, with a pause between attempts, or gives up.
 
-    ``further`` returns fields that replace those of the next read.
+    One successful read is enough for the verdict, and each attempt can take a whole timeout. So the other threads give
+    up soon after that read. ``further`` returns fields that replace those of the next read.
     """
 
     def __init__(self, ids: Iterator[int], further: Callable[[], dict[str, Any]] = dict) -> None:
@@ -248,6 +251,7 @@ class FinalBankReads:
         self._not_before: dict[int | str, int] = {}  # by thread: when it may try again
         self._thread_of: dict[int | str, int | str] = {}  # by process, of open reads
         self._finished: set[int | str] = set()
+        self._give_up_at = math.inf
 
     def next(self, ctx: Context) -> Op | Pending | None:
         """Return a read for the first free thread that needs one and whose pause is over."""
@@ -274,5 +278,7 @@ class FinalBankReads:
             return
         thread = self._thread_of.pop(op.process)
         self._not_before[thread] = op.time + RETRY_NS
-        if op.type == OK or self._attempts[thread] >= FINAL_ATTEMPTS:
+        if op.type == OK:
+            self._give_up_at = min(self._give_up_at, op.time + STRAGGLER_NS)
+        if op.type == OK or self._attempts[thread] >= FINAL_ATTEMPTS or op.time >= self._give_up_at:
             self._finished.add(thread)

@@ -10,7 +10,8 @@ from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK
 from quorumquake.harness.core.rng import Streams
-from quorumquake.workloads.bank import FINAL_ATTEMPTS, RETRY_NS, TEMPORARY, Bank
+from quorumquake.harness.core.time import SECOND
+from quorumquake.workloads.bank import FINAL_ATTEMPTS, RETRY_NS, STRAGGLER_NS, TEMPORARY, Bank
 from quorumquake.workloads.parts.modes import Modes
 
 
@@ -119,3 +120,14 @@ def test_final_reads_are_retried_with_pauses_and_a_limit():
         assert op.type == INVOKE
         generator.update(op.replace(type=FAIL))
     assert attempts == FINAL_ATTEMPTS
+
+
+def test_a_thread_whose_reads_time_out_gives_up_soon_after_another_has_read():
+    generator, timeout = bank().final_generator(), 8 * SECOND
+    processes = {0: 0, 1: 1}
+    generator.update(generator.next(context((0, 1), 0, processes)).replace(type=OK))
+    time = 0
+    while (op := generator.next(context((0, 1), time, processes))) is not None:
+        generator.update(op.replace(type=FAIL, time=time + timeout))
+        time += timeout + RETRY_NS
+    assert STRAGGLER_NS <= time <= STRAGGLER_NS + timeout + RETRY_NS
