@@ -16,7 +16,7 @@ from functools import partial
 
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.config.command_options import MOST_REPEATS
-from quorumquake.harness.drill.rank_test import RISK
+from quorumquake.harness.drill.shifts import RISK
 from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 
 SETTINGS = ("tikv.raftstore.raft-election-timeout-ticks=5", "tikv.raftstore.raft-store-max-leader-lease=4s")

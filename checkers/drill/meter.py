@@ -82,6 +82,7 @@ class Meter:
                 *flattering_p99(service, self.baseline),
                 *_remarks_on_state(started, ended),
             ],
+            is_harness_limit=self.load.is_harness_limit(*span, record.strains, has_pause=self.is_final),
         )
 
 

@@ -10,12 +10,15 @@ import numpy as np
 from quorumquake.checkers.drill.after_repair import LONGEST_CURVE_S
 from quorumquake.checkers.drill.attempts import NEVER, Attempts
 from quorumquake.checkers.drill.outages import SHORTEST, Outage
+from quorumquake.checkers.run.latencies import Latencies, counted
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.figure import percentile
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.records.drill.entries import Strain
-from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Second, Service
+from quorumquake.harness.records.drill.table import Second, Service
 
+_HARNESS_LIMIT: Final = "The harness was a limit"
 _SAMPLES: Final = {0.5: 10, 0.99: 100}  # the least number of samples for each quantile
 _NOTABLE_SHARE: Final = 0.01  # of the payments; more than this would change p99
 _DEAD_SHARE: Final = 0.5  # of the payments; if more fail without a fault, an outage looks like the baseline
@@ -53,11 +56,9 @@ class Load:
         begun = self._due_in(begin, end)
         due = max(len(self._planned(begin, end)), len(begun.due))
         took = (begun.end - begun.due)[begun.is_ok] / SECOND
-        p50, p99 = (
-            float(np.quantile(took, share, method="inverted_cdf")) if len(took) >= least else None
-            for share, least in _SAMPLES.items()
-        )
-        return Service(due, due - len(took), due - len(begun.due), p50, p99)
+        p50, p99 = (percentile(took, share) if len(took) >= least else None for share, least in _SAMPLES.items())
+        of_all = _latencies_of(begun, due).figure(0.99) if due >= _SAMPLES[0.99] else None
+        return Service(due, due - len(took), due - len(begun.due), p50, p99, of_all)
 
     def curve(self, start: int, end: int, outages: Sequence[Outage], lead_ns: int = 0) -> list[Second]:
         """Return each whole second from just before a fault's ``start``, or from ``lead_ns`` earlier, to ``end``.
@@ -89,30 +90,50 @@ class Load:
         If a payment began late or never, blame stuck clients if the open payments were at their peak, else the harness.
         """
         found = strained(begin, end, strains)
-        begun, planned = self._due_in(begin, end), self._planned(begin, end)
-        held_back = np.setdiff1d(np.array(planned, np.int64), begun.due[begun.start - begun.due <= _LATE_NS])
-        stuck = int(np.count_nonzero(self._open_at(held_back + _LATE_NS) >= max(self._most_open, 1)))
-        if stuck > _NOTABLE_SHARE * len(planned):
+        stuck, late = self._held_back(begin, end)
+        if stuck:
             found.append(
                 f"{count(stuck, 'payment')} began late or never, because all clients were stuck; "
                 "with more clients, they might have succeeded."
             )
-        if len(held_back) - stuck > max(_NOTABLE_SHARE * len(planned), stuck // 4):  # clients free up one by one
-            late = count(len(held_back) - stuck, "payment")
-            found.append(f"{HARNESS_LIMIT}: {late} began late or never, although clients were free.")
+        if late:
+            found.append(f"{_HARNESS_LIMIT}: {count(late, 'payment')} began late or never, although clients were free.")
         return found
+
+    def is_harness_limit(self, begin: int, end: int, strains: Sequence[Strain], *, has_pause: bool) -> bool:
+        """Return whether the harness held payments back in a period. With ``has_pause``, it did so on purpose."""
+        is_busy = _busy_shares(begin, end, strains)[1] > 0
+        return is_busy or (not has_pause and self._held_back(begin, end)[1] > 0)
+
+    def _held_back(self, begin: int, end: int) -> tuple[int, int]:
+        """Count the payments that began late or never: with all clients stuck, and with free ones. A few count as 0."""
+        begun, planned = self._due_in(begin, end), self._planned(begin, end)
+        held_back = np.setdiff1d(np.array(planned, np.int64), begun.due[begun.start - begun.due <= _LATE_NS])
+        stuck = int(np.count_nonzero(self._open_at(held_back + _LATE_NS) >= max(self._most_open, 1)))
+        late, few = len(held_back) - stuck, _NOTABLE_SHARE * len(planned)
+        return stuck if stuck > few else 0, late if late > max(few, stuck // 4) else 0  # clients free up one by one
+
+
+def _latencies_of(begun: Attempts, due: int) -> Latencies:
+    """Return the latencies of ``due`` payments, of which these began. The others may have waited for the harness."""
+    took, gave_up = begun.end - begun.due, begun.is_unserved | begun.is_in_doubt
+    return Latencies(counted(took[~gave_up].tolist()), counted(took[gave_up].tolist()), {0: due - len(took)})
 
 
 def strained(begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
     """Return a sentence if the machine or the harness had no CPU left in more than a quarter of a period."""
+    machine, harness = _busy_shares(begin, end, strains)
+    found = [f"The machine was a limit: it had almost no idle CPU for {machine:.0%} of the time."] if machine else []
+    return found + ([f"{_HARNESS_LIMIT}: it used a whole core for {harness:.0%} of the time."] if harness else [])
+
+
+def _busy_shares(begin: int, end: int, strains: Sequence[Strain]) -> tuple[float, float]:
+    """Return the shares of a period in which the machine and the harness had no CPU left; 0 up to a quarter."""
     after = [strain for strain in strains if strain.time > begin]
     own = after[: sum(strain.time < end for strain in after) + 1]
-    found = []
-    if (busy := sum(strain.idle < _LEAST_IDLE for strain in own)) > len(own) / 4:
-        found.append(f"The machine was a limit: it had almost no idle CPU for {busy / len(own):.0%} of the time.")
-    if (busy := sum(strain.harness > _MOST_HARNESS for strain in own)) > len(own) / 4:
-        found.append(f"{HARNESS_LIMIT}: it used a whole core for {busy / len(own):.0%} of the time.")
-    return found
+    counts = sum(strain.idle < _LEAST_IDLE for strain in own), sum(strain.harness > _MOST_HARNESS for strain in own)
+    machine, harness = (busy / len(own) if busy > len(own) / 4 else 0.0 for busy in counts)
+    return machine, harness
 
 
 def patience_of(baseline: Service | None) -> int:

@@ -137,7 +137,7 @@ class Coverage:
         """Return the clients' operation counts by phase, their time span, modes and overlap, and the first errors."""
         work = clients_work(history)
         ok = work & (history.type == OK_CODE)
-        begin = _begin_of_final_phase(history)
+        begin = begin_of_final_phase(history)
         main = int(ok[:begin].sum())
         final = int(ok[begin:].sum())
         counts = outcomes(history)
@@ -289,7 +289,7 @@ def _unfinished(history: HistoryLike, begin_of_final: int) -> str:
     return ""
 
 
-def _begin_of_final_phase(history: HistoryLike) -> int:
+def begin_of_final_phase(history: HistoryLike) -> int:
     """Return the position of the first of the trailing invocations flagged as final; ``history.n`` if there is none.
 
     Reads that only verify commits after the run are ignored.

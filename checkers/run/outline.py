@@ -16,10 +16,13 @@ import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, grouped
 from quorumquake.checkers.run.coverage import Coverage, Shown
+from quorumquake.checkers.run.latencies import Timing, timing_of
+from quorumquake.checkers.run.planned_starts import Pace, load_of
 from quorumquake.checkers.run.reads import ReadStatistics, find_reads
 from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
 from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_details
 from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.figure import percentile
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
@@ -54,6 +57,7 @@ class EpochSummary(msgspec.Struct):
         kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
         reads: the statistics of each way to read, if the run compares them; None in the files of older versions.
         writes: when each region took writes; None if that could not be measured, or in the files of older versions.
+        timing: the latencies and the throughput of its load; None before 0.8.0.
     """
 
     sha256: str
@@ -69,6 +73,7 @@ class EpochSummary(msgspec.Struct):
     kept: list[tuple[int, int, int, int]]
     reads: dict[str, ReadStatistics] | None = None
     writes: list[RegionWrites] | None = None
+    timing: Timing | None = None
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
@@ -92,7 +97,7 @@ def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
     return found, parts
 
 
-def summarise(history: History, shown: Shown, threads: int, zones: str) -> EpochSummary:
+def summarise(history: History, shown: Shown, threads: int, zones: str, pace: Pace) -> EpochSummary:
     """Summarise the history of an epoch.
 
     Args:
@@ -100,7 +105,9 @@ def summarise(history: History, shown: Shown, threads: int, zones: str) -> Epoch
         shown: what the checker of coverage has measured in this history.
         threads: the number of concurrent clients.
         zones: the value of ``--zones``. With zones, the summary always compares the ways to read.
+        pace: how the run planned its load.
     """
+    load = load_of(history, pace, is_whole=False)
     calls = calls_of(history)
     begun = history.time[calls.invoked]
     ended = np.where(calls.completed < 0, -1, history.time[calls.completed])
@@ -134,7 +141,8 @@ def summarise(history: History, shown: Shown, threads: int, zones: str) -> Epoch
         errors=count_errors(history),
         longest_gap=(0, 0) if widest is None else (int(successes[widest]), int(successes[widest + 1])),
         kept=list(map(tuple, table[_needed(history, table, threads)].tolist())),
-        reads=find_reads(history, _rounded) if zones or shown.modes else {},
+        reads=find_reads(history, load, _rounded) if zones or shown.modes else {},
+        timing=timing_of(history, load, pace.limit_ns, _rounded),
     )
 
 
@@ -154,14 +162,9 @@ def _rounded(ns: int) -> int:
     return round(math.exp(round(math.log(ns) / _STEP) * _STEP)) if ns > 0 else 0
 
 
-def quantile(histogram: Mapping[int, int], share: float) -> int:
-    """Return a quantile of latencies in ns; 0 if there are none."""
-    left = share * sum(histogram.values())
-    for bucket in sorted(histogram):
-        left -= histogram[bucket]
-        if left <= 0:
-            return round(math.exp(bucket * _STEP))
-    return 0
+def _latency(histogram: Mapping[int, int], share: float) -> int:
+    """Return a percentile of the latencies in these buckets, in ns; 0 if there are none."""
+    return round(math.exp(percentile(histogram, share) * _STEP)) if histogram else 0
 
 
 def _needed(history: History, table: Longs, threads: int) -> Mask:
@@ -207,6 +210,7 @@ class Outline:
         entries: the number of entries in all histories, without copies.
         last_at: the highest index that an entry has in the whole run.
         reads: the statistics of each way to read; None if a summary lacks them, since a part would mislead.
+        timing: the latencies and the throughput of the load; None if a summary lacks them.
     """
 
     def __init__(self, common: History | None) -> None:
@@ -223,6 +227,7 @@ class Outline:
         self._writes: list[RegionWrites] | None = []
         self.longest_gap = (0, 0)
         self.reads: dict[str, ReadStatistics] | None = {}
+        self.timing: Timing | None = Timing()
 
     def add(self, number: int, summary: EpochSummary) -> None:
         """Add the counts, latencies and errors of the next epoch (a part of a long run) to the run's totals."""
@@ -236,6 +241,7 @@ class Outline:
             self.reads = None
         else:
             self.reads |= {way: reads + self.reads.get(way, ReadStatistics()) for way, reads in summary.reads.items()}
+        self.timing = self.timing and summary.timing and self.timing + summary.timing
         if self._writes is None or summary.writes is None:
             self._writes = None
         else:
@@ -251,23 +257,19 @@ class Outline:
         begin, end = summary.shown.span or (summary.end_ns, summary.end_ns)
         outcomes = (counts["ok"], counts["fail"], counts["info"])
         self.rows.append(
-            EpochRow(number, begin, end, *outcomes, quantile(ok, 0.5), quantile(ok, 0.99), summary.is_closed)
+            EpochRow(number, begin, end, *outcomes, _latency(ok, 0.5), _latency(ok, 0.99), summary.is_closed)
         )
 
     def outcomes(self) -> dict[str, Any]:
         """Return the numbers of ok, fail and info operations in all epochs, and the share of info."""
         return _with_share(_total(self._counts))
 
-    def latency(self, share: float) -> int:
-        """Return a quantile of the latency of successful operations in ns; 0 if there are none."""
-        return quantile(_total({f: each["ok"] for f, each in self._latencies.items()}), share)
-
     def by_kind(self) -> dict[str, dict[str, Any]]:
         """Return the counts of outcomes and the quantiles of latency in all epochs, by the name of the operation."""
 
         def quantiles(f: str) -> dict[str, dict[str, int]]:
             found = {outcome: each for outcome, each in self._latencies[f].items() if each}
-            return {key: {name: quantile(each, at) for name, at in QUANTILES.items()} for key, each in found.items()}
+            return {key: {name: _latency(each, at) for name, at in QUANTILES.items()} for key, each in found.items()}
 
         return {f: _with_share(counts) | {"latency_ns": quantiles(f)} for f, counts in self._counts.items()}
 
@@ -405,8 +407,24 @@ class LongHistory(History):
             raise
 
 
-def compared_reads(history: History, zones: object, results: Results) -> dict[str, ReadStatistics] | None:
-    """Return the read statistics by read mode; None if the run neither has ``zones`` nor counted its modes."""
+def timing_in(history: History, pace: Pace) -> Timing:
+    """Return the latencies and the throughput of a run. That reads the epochs whose summaries lack them."""
+    if not isinstance(history, LongHistory):
+        return timing_of(history, load_of(history, pace), pace.limit_ns)
+    parts = (history.part(row.number) for row in history.outline.rows)
+    timings = (timing_of(part, load_of(part, pace, is_whole=False), pace.limit_ns, _rounded) for part in parts)
+    return history.outline.timing or sum(timings, Timing())
+
+
+def compared_reads(
+    history: History, zones: object, results: Results, pace: Pace | None = None
+) -> dict[str, ReadStatistics] | None:
+    """Return the read statistics by read mode; None if the run neither has ``zones`` nor counted its modes.
+
+    Their ``planned`` latencies need the ``pace`` of the run.
+    """
     if not zones and not results.details_of(Coverage.name).get("modes"):
         return None
-    return history.outline.reads if isinstance(history, LongHistory) else find_reads(history)
+    if isinstance(history, LongHistory):
+        return history.outline.reads
+    return find_reads(history, pace and load_of(history, pace))

@@ -5,37 +5,34 @@ clock of the history: it is the time from the first acknowledgement of a commit 
 the read. In a long run only the commits of the same epoch count, because the read has no key of another one.
 """
 
-import math
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from itertools import accumulate
 from typing import Any, Final, get_args
 
 import msgspec
-import numpy as np
 
+from quorumquake.checkers.run.latencies import Latencies, Rounding, counted, latencies_in
+from quorumquake.checkers.run.planned_starts import Load
 from quorumquake.checkers.run.stats import clients_work
-from quorumquake.harness.core.op import ReadFrom
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.op import READ, STALE_READ, Op, ReadFrom
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 
 WAYS: Final = get_args(ReadFrom)
-QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
-_PREFIXES: Final = ("read", *(f"{way}-read" for way in WAYS))
-READ_MEASURES: Final = (*(f"{prefix}-{name}" for prefix in _PREFIXES for name in QUANTILES), "staleness")
 
 
 class ReadStatistics(msgspec.Struct):
     """The latency and staleness of the reads in one read mode. Times are in ns.
 
     Attributes:
-        latencies: how many reads took each time.
+        latencies: how many successful reads took each time, from their real start.
         stalenesses: how many had each staleness.
         worst_staleness: the highest one. It stays exact if the others are rounded.
         stores: how many answers each store gave.
         served_as: how many answers were given in each way.
+        planned: the latencies of all planned reads, for limits.
     """
 
     latencies: dict[int, int] = {}
@@ -43,6 +40,7 @@ class ReadStatistics(msgspec.Struct):
     worst_staleness: int = 0
     stores: dict[str, int] = {}
     served_as: dict[str, int] = {}
+    planned: Latencies = msgspec.field(default_factory=Latencies)
 
     def __add__(self, other: ReadStatistics) -> ReadStatistics:
         """Merge the statistics of two sets of reads."""
@@ -52,6 +50,7 @@ class ReadStatistics(msgspec.Struct):
             max(self.worst_staleness, other.worst_staleness),
             Counter(self.stores) + Counter(other.stores),
             Counter(self.served_as) + Counter(other.served_as),
+            self.planned + other.planned,
         )
 
 
@@ -65,23 +64,27 @@ class _Notes(msgspec.Struct):
     earlier: list[Any] = []
 
 
-def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[str, ReadStatistics]:
+def find_reads(history: History, load: Load | None = None, rounded: Rounding = int) -> dict[str, ReadStatistics]:
     """Return the latency, staleness and serving stores of the successful reads, by read mode.
 
-    ``rounded`` maps a duration in ns to its histogram bucket. This parses every successful operation.
+    Only with the ``load`` do they have ``planned``. ``rounded`` maps a duration in ns to its histogram bucket. This
+    parses every successful operation.
     """
     commits: list[tuple[int, int]] = []  # the timestamp, and the time of the acknowledgement
     reads: dict[str, list[tuple[_Notes, int, int]]] = defaultdict(list)
     counts = clients_work(history) & (history.pair >= 0)
+    ways: dict[int, str] = {}
+    are_reads: dict[tuple[str, str], list[bool]] = defaultdict(list)
     for op in history.ops(OK_CODE):
-        try:
-            notes = msgspec.convert(op.ext or {}, _Notes)
-        except msgspec.ValidationError:  # notes of a user's own client
+        if (notes := _notes_of(op)) is None:
             continue
         if notes.commit_ts:
             commits.append((notes.commit_ts, op.time))
         elif notes.start_ts and counts[op.index] and not (notes.earlier or op.is_final):
             reads[notes.read_from].append((notes, int(history.time[history.pair[op.index]]), op.time))
+            ways[op.index] = notes.read_from
+        if counts[op.index] and not op.is_final:
+            are_reads[op.f, notes.read_from].append(op.index in ways)
     commits.sort()
     stamps = [ts for ts, _ in commits]
     # For each commit, the first acknowledgement among it and all with higher timestamps.
@@ -91,7 +94,7 @@ def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[st
         lacks = bisect_right(stamps, start_ts)
         return max(0, began - first_ack[lacks]) if lacks < len(stamps) else 0
 
-    found = {}
+    found: dict[str, ReadStatistics] = {}
     for way, own in reads.items():
         stalenesses = [staleness(notes.start_ts, began) for notes, began, _ in own]
         found[way] = ReadStatistics(
@@ -101,26 +104,44 @@ def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[st
             Counter(store for notes, _, _ in own for store, _ in notes.read_sources),
             Counter(served_as for notes, _, _ in own for _, served_as in notes.read_sources),
         )
+    shares = {kind: sum(own) / len(own) for kind, own in are_reads.items()}
+    for way, planned in _planned(history, load, ways, shares, rounded).items() if load else ():
+        found.setdefault(way, ReadStatistics()).planned = planned
     return found
 
 
-def measure_reads(by_way: Mapping[str, ReadStatistics]) -> dict[str, float]:
-    """Return the latency quantiles of all reads and of each read mode, and the worst staleness, in seconds.
+def _planned(
+    history: History,
+    load: Load,
+    reads: Mapping[int, str],
+    read_shares: Mapping[tuple[str, str], float],
+    rounded: Rounding,
+) -> dict[str, Latencies]:
+    """Return the latencies of all planned reads, by read mode.
 
-    The keys are the names in ``READ_MEASURES``. Modes without reads are left out.
+    ``reads`` has the mode of each successful read, by the index of its completion. The history does not say whether
+    another operation would have been a read. So one that did not succeed counts with ``read_shares``: the share of
+    reads among the successes of its name and mode. One that never began counts with the mode's share of the load.
     """
-    every = sum(by_way.values(), ReadStatistics())
-    found = {"staleness": every.worst_staleness / SECOND} if by_way else {}
-    for prefix, reads in zip(_PREFIXES, (every, *map(by_way.get, WAYS)), strict=True):
-        if reads and reads.latencies:
-            found |= {f"{prefix}-{name}": quantile(reads.latencies, at, SECOND) for name, at in QUANTILES.items()}
+    took, is_answered = latencies_in(history, load)
+    groups: dict[tuple[str, float, bool], list[int]] = defaultdict(list)
+    for invoked, completed, outcome, time, answered in zip(*(it.tolist() for it in (*load.calls, took, is_answered))):  # noqa: B905
+        if completed in reads:
+            groups[reads[completed], 1, True].append(time)
+        elif outcome != OK_CODE and (notes := _notes_of(op := history.op(invoked))):
+            is_read = op.f in (READ, STALE_READ) or notes.read_from != "leader"
+            groups[notes.read_from, read_shares.get((op.f, notes.read_from), is_read), answered].append(time)
+    found: dict[str, Latencies] = defaultdict(Latencies)
+    for (way, weight, answered), times in groups.items():
+        if own := counted(times, rounded, weight):
+            found[way] += Latencies(answered=own) if answered else Latencies(gave_up=own)
+    for own in found.values():
+        own.never_began = counted(load.never_began.tolist(), rounded, sum(own.counts) / len(took))
     return found
 
 
-def quantile(times: Mapping[int, int], share: float, unit: int = 1) -> float:
-    """Return what ``numpy.quantile`` does for a list with each time as often as ``times`` says, without that list."""
-    values = sorted(times)
-    ends = list(accumulate(times[value] for value in values))
-    place = (ends[-1] - 1) * share
-    around = [values[bisect_right(ends, each)] / unit for each in (math.floor(place), math.ceil(place))]
-    return float(np.quantile(around, place % 1))
+def _notes_of(op: Op) -> _Notes | None:
+    try:
+        return msgspec.convert(op.ext or {}, _Notes)
+    except msgspec.ValidationError:  # notes of a user's own client
+        return None

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from quorumquake.checkers.arrays import Calls, calls_of, distinct, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.figure import PERCENTILES, percentile
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import DUE, READBACK
 from quorumquake.harness.core.time import SECOND
@@ -22,7 +23,7 @@ from quorumquake.harness.records.drill.disasters import DISASTER
 
 NOTABLE_NS: Final = SECOND  # shorter outages are not reported
 _NEVER: Final = np.iinfo(np.int64).max
-QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
+QUANTILES: Final = PERCENTILES | {"max": 1.0}
 _ERRORS_READ: Final = 2000  # of a history with more errors, evenly spread: only the JSON lines hold them
 OUTCOMES: Final = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
 
@@ -91,8 +92,7 @@ def _latencies(took: Longs, kinds: NDArray[Any]) -> dict[str, dict[str, int]]:
     for name, code in OUTCOMES.items():
         own = took[kinds == code]
         if len(own):
-            quantiles = np.quantile(own, list(QUANTILES.values()), method="inverted_cdf")  # latencies that occurred
-            found[name] = dict(zip(QUANTILES, quantiles.astype(int).tolist(), strict=True))
+            found[name] = {key: int(percentile(own, share)) for key, share in QUANTILES.items()}
     return found
 
 
@@ -266,7 +266,7 @@ def _recovery(found: Sequence[tuple[int, int | None]]) -> ThreadRecovery:
     last = recovered[-1][0]
     return ThreadRecovery(
         first_ns=recovered[0][0],
-        median_ns=recovered[(len(recovered) - 1) // 2][0],
+        median_ns=int(percentile([took for took, _ in recovered], 0.5)),
         last_ns=last,
         last_thread=min(thread for took, thread in recovered if took == last),
         recovered=len(recovered),

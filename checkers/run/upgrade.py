@@ -8,6 +8,7 @@ import numpy as np
 
 from quorumquake.checkers.run.stats import NOTABLE_NS, clients_work, measure_recovery, outages
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.figure import percentile
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
@@ -150,6 +151,6 @@ def _load(begun: Longs, ended: Longs, spans: Sequence[Span], *, whole: bool = Fa
         completed += int(((ended >= begin) & (ended <= end)).sum())
     if chosen.sum() < LEAST:
         return None
-    quantiles = np.quantile((ended - begun)[chosen], (0.5, 0.95), method="inverted_cdf").astype(int).tolist()
+    quantiles = [int(percentile((ended - begun)[chosen], share)) for share in (0.5, 0.95)]
     length = max(sum(end - begin for begin, end in spans), 1)
     return Load(*quantiles, ok_per_s=round(completed * SECOND / length, 3))

@@ -10,11 +10,11 @@ import msgspec
 
 from quorumquake.checkers.evidence import merge
 from quorumquake.checkers.run.coverage import Coverage
-from quorumquake.checkers.run.outline import compared_reads
-from quorumquake.checkers.run.reads import measure_reads
+from quorumquake.checkers.run.outline import compared_reads, timing_in
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.findings import failure_finding, findings_of, only_falls_short, reported_findings
+from quorumquake.harness.check.pace import pace_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding
@@ -30,7 +30,7 @@ from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.run.warnings import warnings_of
-from quorumquake.reports.statistics.measures import measure, measure_lag, measure_writes
+from quorumquake.reports.statistics.measures import harness_limit, measure, measure_lag, measure_writes
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.words.run_facts import run_facts
@@ -87,7 +87,9 @@ class RunTrial(Trial):
             return msgspec.structs.replace(INTERRUPTED_OUTCOME, folder=str(finished.folder.path))
         results = finished.results
         seen = overview(finished.history, self.spec.concurrency)
-        reads = compared_reads(finished.history, self.spec.zones, results) or {}
+        pace = pace_of(self.spec)
+        timing = timing_in(finished.history, pace)
+        measures, bases = measure(seen, timing, compared_reads(finished.history, self.spec.zones, results, pace))
         facts = {} if self.spec.simulated else run_facts(finished.folder)
         versions = facts.get("database") or facts.get("versions", "")
         text = "" if results.valid is False and finished.failure.startswith(EARLY_STOPS) else finished.failure
@@ -101,10 +103,9 @@ class RunTrial(Trial):
             summary=text or summary(results, seen, names_faults=False),
             anomalies=results.anomaly_names(),
             faults=dict(Counter(fault.kind for fault in seen.causes if fault.verified)),
-            measures=measure(finished.history, seen)
-            | measure_reads(reads)
-            | measure_lag(results)
-            | measure_writes(results),
+            measures=measures | measure_lag(results) | measure_writes(results),
+            bases=bases,
+            harness_limit=harness_limit(self.spec, timing),
             known=results.known,
             assumed=results.assumptions(),
             reach=results.reach,

@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.checkers.epochs.old_data import LastState
 from quorumquake.checkers.run.outline import EpochSummary, LongHistory, Outline, summarise
 from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.pace import pace_of
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of
@@ -47,7 +48,8 @@ def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
 
 
 def _summary_of(check: Check, history: History) -> EpochSummary:
-    summary = summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
+    spec, shown = check.spec, check.coverage({"main": 0}).measure(history)
+    summary = summarise(history, shown, spec.concurrency, spec.zones, pace_of(spec))
     summary.writes = check.writes(history, is_whole=False)
     return summary
 

@@ -6,20 +6,20 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from quorumquake.checkers.run.stats import NOTABLE_NS
+from quorumquake.checkers.run.outline import timing_in
 from quorumquake.checkers.run.upgrade import UpgradeStep
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.check.pace import pace_of
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.compare.conditions import other_options, other_scenarios, other_settings
+from quorumquake.harness.compare.conditions import other_debug_info, other_options, other_scenarios, other_settings
 from quorumquake.harness.compare.lockstep import read_lockstep
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.drill.compare import compare_drills
 from quorumquake.harness.drill.folder import is_drill
@@ -30,11 +30,11 @@ from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.compare.differences import compare_sides
-from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
+from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, floor_of
 from quorumquake.reports.compare.upgrade_costs import costs_of
 from quorumquake.reports.compare.views import comparison_text, render_comparison
 from quorumquake.reports.drill.result import DRILL_RESULT
-from quorumquake.reports.statistics.measures import measure, measure_writes, recoveries
+from quorumquake.reports.statistics.measures import Basis, harness_limit, measure, measure_writes, recoveries
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import as_json, show
 from quorumquake.reports.upgrade.words import steps_in
@@ -79,7 +79,7 @@ def compare(
         _read_side(path, side, own, test_of, known)
         for path, side, own in zip((path_a, path_b), folders, specs, strict=True)
     )
-    notes = [*other_scenarios(*specs), *other_options(*specs), *other_settings(*folders)]
+    notes = [*other_scenarios(*specs), *other_options(*specs), *other_settings(*folders), *other_debug_info(*folders)]
     if drills := [str(drill) for path in (path_a, path_b) for drill in _drills_at(path)[-1:]]:
         notes.append(f"This leaves out drills, which `compare` takes by their own folders: {listed(drills)}.")
     if crowded := [run for run in (*a.runs, *b.runs) if run.crowding]:
@@ -230,21 +230,25 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
     """Take the verdict of a run from its results, and measure its history, unless the run failed."""
     verdict = verdict_of(results.exit_code) if results.stage == "judged" else "failed"
     measures: dict[str, float] = {}
-    if verdict != "failed" and not results.crowding:
+    bases: dict[str, Basis] = {}
+    crowding = results.crowding or ""
+    if verdict != "failed" and not crowding:
         history = history_of(check_of(spec), folder)
-        seen = overview(history, spec.concurrency)
-        measures = measure(history, seen) | {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()}
-        measures |= {name: max(took, NOTABLE_NS / SECOND) for name, took in measure_writes(results).items()}
+        seen, timing = overview(history, spec.concurrency), timing_in(history, pace_of(spec))
+        if not (crowding := harness_limit(spec, timing)):
+            measures, bases = measure(seen, timing)
+            measures |= {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()} | measure_writes(results)
     return ComparedRun(
         folder=str(folder.path),
         test=test,
         seed=spec.seed,
         verdict=verdict,
         anomalies=sorted({name for checked in results.verdicts if checked.valid is False for name in checked.counts}),
-        measures=measures,
+        measures={name: max(value, floor_of(name)) for name, value in measures.items()},
         history_sha256=results.history_sha256,
         known=[f"{entry.label} ({entry.anomaly})" for entry in results.known if entry.covers],
         peaks=results.peaks(),
         reported=sorted(set(map(title_of, results.only_reported()))),
-        crowding=results.crowding or "",
+        crowding=crowding,
+        bases=bases,
     )

@@ -8,12 +8,12 @@ import msgspec
 from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, LABELS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.credentials import without_secrets
-from quorumquake.harness.core.text import duration, listed, printable
+from quorumquake.harness.core.text import count, duration, listed, printable
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.step_checks import order_words
 
-# Options that may differ: they name the release, or do not change what a run does.
+# Options that may differ: they name the release, do not change what a run does, or are noted by their effect.
 FREE: Final = frozenset(
     {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
     | {"debug-info", *KEPT_DATA, *LABELS}
@@ -24,10 +24,16 @@ _LENGTH: Final = 120  # the most characters of one difference
 
 
 class _Described(msgspec.Struct):
-    """The settings in the description of a cluster in Docker, as lines of TOML: by role, and of single servers."""
+    """The description of a cluster in Docker.
+
+    Attributes:
+        settings: lines of TOML by role; ``own_settings`` has those of single servers.
+        debug_info: its size, and whether it was ``kept`` or ``dropped``; empty if the image has none.
+    """
 
     settings: dict[str, list[str]] = {}
     own_settings: list[str] = []
+    debug_info: str = ""
 
 
 def other_scenarios(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
@@ -55,11 +61,23 @@ def other_settings(a: Sequence[RunFolder], b: Sequence[RunFolder]) -> list[str]:
     return _only_in("the settings of their servers", of_a, of_b) if of_a and of_b else []
 
 
-def _settings(folder: RunFolder) -> list[str]:
+def other_debug_info(a: Sequence[RunFolder], b: Sequence[RunFolder]) -> list[str]:
+    """Return a sentence if the stores of one side loaded debug information more often, which slows each restart."""
+    in_a, in_b = (sum(_described(folder).debug_info.endswith("kept") for folder in side) for side in (a, b))
+    loaded = f"The stores loaded debug information in {in_a} of {count(len(a), 'run')} of A, and in {in_b} of {len(b)}"
+    note = f"{loaded} of B. That slows each restart; give both sides --debug-info drop."
+    return [] if in_a * len(b) == in_b * len(a) else [note]
+
+
+def _described(folder: RunFolder) -> _Described:
     try:
-        found = msgspec.convert(read_description(folder), _Described)
+        return msgspec.convert(read_description(folder), _Described)
     except msgspec.ValidationError:
-        return []
+        return _Described()
+
+
+def _settings(folder: RunFolder) -> list[str]:
+    found = _described(folder)
     of_roles = [f"{role}: {line}" for role, lines in found.settings.items() for line in lines]
     return without_secrets([*of_roles, *found.own_settings])
 

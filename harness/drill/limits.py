@@ -1,24 +1,15 @@
 """The limits on the figures of a drill, such as ``down < 30s``, and whether they hold."""
 
-import re
 from collections.abc import Sequence
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
-from quorumquake.harness.config.option_types import DURATION
-from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.config.limits import WORST_FIRST, Limit, Verdict
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Row
-from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat, margin_words
+from quorumquake.harness.records.drill.table import Row, Service
+from quorumquake.reports.drill.result import COLUMNS, FailureSummary, LimitOutcome, Repeat, margin_words
 from quorumquake.reports.drill.summary import amount_words, down_of, figure_of, figure_words, rows_of
 
-_Verdict = Literal["holds", "broken", "unknown"]
-
-_FORM: Final = re.compile(r"(?:([\w-]+) *: *)?([\w-]+) *(<=?) *(\S+)")
-_BOUNDS: Final = {  # by unit: how a bound is written, and an example
-    "transfers": (r"[0-9]{1,15}", "a number of transfers, such as 10"),
-    "seconds": (r"[0-9.].*[a-z]", "a time with its unit, such as 30s or 200ms"),
-    "share": (r"(100|[0-9]{1,2}(\.[0-9]+)?)%", "a percentage, such as 5%"),
-}
 _PREDICATES: Final = {  # by column: what a failure did, with a place for the figure
     "lost": "lost {}",
     "in-doubt": "left {} in doubt",
@@ -30,47 +21,21 @@ _PREDICATES: Final = {  # by column: what a failure did, with a place for the fi
     "failed-after": "made {} of the payments fail in the worst ten seconds after its repair",
 }
 _OF_PLANNED_STARTS: Final = ("failed", "slow", "failed-after")  # a payment that the harness begins late counts in these
-_WORST_FIRST: Final = ("broken", "unknown", "holds")
-_DIGITS: Final = 12  # 7 % is not exactly 7 / 100
 
 
 class _Judged(NamedTuple):
     """The verdict on one figure. Of two with the same verdict, the one with the greater ``size`` is worse."""
 
-    verdict: _Verdict
+    verdict: Verdict
     why: str
     size: float = 0.0
 
 
-class DrillLimit(NamedTuple):
-    """An upper bound for a column. ``failure`` is empty if it is for all failures."""
+class DrillLimit(Limit):
+    """An upper bound for a column. Without a ``failure``, it is for all failures."""
 
-    text: str
-    failure: str
-    column: str
-    bound: float
-    is_inclusive: bool
-
-    @staticmethod
-    def read(text: str) -> DrillLimit:
-        """Parse a limit such as ``pd-dies: down < 15s``; raise a UsageError if the text is no limit."""
-        match = _FORM.fullmatch(text.strip())
-        if match is None:
-            raise UsageError(f"{text!r} is not a limit of a drill, such as 'down < 30s' or 'pd-dies: failed <= 5%'")
-        failure, column, sign, written = match.groups("")
-        where = f"the limit {text!r}: "
-        require_names("column", [column], COLUMNS, where)
-        unit = COLUMNS[column].unit
-        form, expected = _BOUNDS[unit]
-        if not re.fullmatch(form, written):
-            raise UsageError(f"{where}{column} needs {expected}")
-        if unit == "seconds":
-            bound = DURATION.read(written, f"{where}{column}")
-        else:
-            bound = float(written.removesuffix("%")) / (100 if unit == "share" else 1)
-        if not bound and sign == "<":
-            raise UsageError(f"{where}no figure is below 0; write <= instead of <")
-        return DrillLimit(match[0], failure, column, bound, sign == "<=")
+    UNITS = frozendict({name: column.unit for name, column in COLUMNS.items()})
+    EXAMPLE = "down < 30s"
 
     def judge(self, repeats: Sequence[Repeat], rows: Sequence[FailureSummary], named: Sequence[str]) -> LimitOutcome:
         """Return whether the limit holds in every repeat.
@@ -81,7 +46,7 @@ class DrillLimit(NamedTuple):
         failures = [self.failure] if self.failure else [row.failure for row in rows if row.failure not in left_out]
         by_row = {name: _worst([self._judge_repeat(repeat, name) for repeat in repeats]) for name in failures}
         judged = list(by_row.values()) or [_Judged("unknown", "no failure was measured")]
-        if self.column == "lost" and not self.failure:  # a transfer can also be lost between two failures
+        if self.measure == "lost" and not self.failure:  # a transfer can also be lost between two failures
             judged += [self._judge_total(repeat) for repeat in repeats]
         worst = _worst(judged)
         phrases = [f"at worst, {worst.why}" if worst.verdict == "holds" else worst.why]
@@ -96,26 +61,26 @@ class DrillLimit(NamedTuple):
             without = f", without {listed(left_out)}, which did not run" if left_out else ""
             phrases.append(f"the limit applies to {count(len(failures), 'failure')}{without}")
         verdicts: dict[str, str] = {name: judgement.verdict for name, judgement in by_row.items()}
-        distance = amount_words(round(abs(self.bound - worst.size), _DIGITS), COLUMNS[self.column].unit)
+        distance = amount_words(abs(self.room(worst.size)), self.unit)
         margin = margin_words(worst.verdict, distance)
-        return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts, margin)
+        return LimitOutcome(self.text, self.measure, worst.verdict, "; ".join(phrases), verdicts, margin)
 
     def _judge_repeat(self, repeat: Repeat, failure: str) -> _Judged:
         judged = _worst([self._judge_row(row) for row in rows_of([repeat], failure)])
         crowding = repeat.crowding_in(failure)
-        if judged.verdict == "broken" and crowding and self.column != "lost":  # all other columns rest on time
+        if judged.verdict == "broken" and crowding and self.measure != "lost":  # all other columns rest on time
             return judged._replace(verdict="unknown", why=f"{judged.why}, on a crowded machine: {crowding}")
         return judged
 
     def _judge_row(self, row: Row) -> _Judged:
         if row.state != "measured":
             return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
-        judged = self._judge_figure(row.failure, figure_of(row, self.column))
-        if judged.verdict == "holds" and (down := down_of(row, self.column)) and down.unseen > judged.size:
+        figure = row.service and _p99_of_all(row.service) if self.measure == "slow" else figure_of(row, self.measure)
+        judged = self._judge_figure(row.failure, figure)
+        if judged.verdict == "holds" and (down := down_of(row, self.measure)) and down.unseen > judged.size:
             why = f"in {row.failure}, an outage of {amount_words(down.unseen, 'seconds')} could have gone unseen"
-            return _Judged("holds", why, down.unseen) if self._allows(down.unseen) else _Judged("unknown", why)
-        is_late = self.column in _OF_PLANNED_STARTS and any(remark.startswith(HARNESS_LIMIT) for remark in row.remarks)
-        if judged.verdict == "broken" and is_late:
+            return _Judged("holds", why, down.unseen) if self.allows(down.unseen) else _Judged("unknown", why)
+        if judged.verdict == "broken" and self.measure in _OF_PLANNED_STARTS and row.is_harness_limit:
             return judged._replace(verdict="unknown", why=f"{judged.why}, but the harness did not keep the rate")
         return judged
 
@@ -125,21 +90,25 @@ class DrillLimit(NamedTuple):
 
     def _judge_figure(self, subject: str, figure: Figure | None) -> _Judged:
         if figure is None:
-            return _Judged("unknown", f"{subject} has no figure for {self.column}")
-        words = f"{subject} {_PREDICATES[self.column].format(figure_words(figure, COLUMNS[self.column].unit))}"
-        if figure.most is None:
-            words += ", and service did not return while the fault lasted"
-        if self._allows(figure.upper):
-            return _Judged("holds", words, figure.upper)
-        if not self._allows(figure.least):
-            return _Judged("broken", words, figure.least)
-        advice = ", which is too inexact to decide" if figure.most is not None else "; give a longer failure-time"
-        return _Judged("unknown", words + advice, figure.least)
+            return _Judged("unknown", f"{subject} has no figure for {self.measure}")
+        words = f"{subject} {_PREDICATES[self.measure].format(figure_words(figure, self.unit))}"
+        verdict, size = self.decide(figure)
+        if figure.most is None and self.measure == "slow":
+            words += ", because more than 1% of the payments got no answer"
+        elif figure.most is None:
+            advice = "; give a longer failure-time" if verdict == "unknown" else ""
+            words += f", and service did not return while the fault lasted{advice}"
+        elif verdict == "unknown":
+            words += ", which is too inexact to decide"
+        return _Judged(verdict, words, size)
 
-    def _allows(self, value: float) -> bool:
-        value, bound = round(value, _DIGITS), round(self.bound, _DIGITS)
-        return value <= bound if self.is_inclusive else value < bound
+
+def _p99_of_all(service: Service) -> Figure | None:
+    """Return the p99 of all payments that were due. The column ``slow`` covers only those that succeeded."""
+    if service.p99_of_all or service.p99 is None:
+        return service.p99_of_all
+    return Figure(service.p99, None if service.failed else service.p99)  # all that a drill before 0.8.0 shows
 
 
 def _worst(judged: Sequence[_Judged]) -> _Judged:
-    return min(judged, key=lambda judgement: (_WORST_FIRST.index(judgement.verdict), -judgement.size))
+    return min(judged, key=lambda judgement: (WORST_FIRST.index(judgement.verdict), -judgement.size))

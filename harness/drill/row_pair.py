@@ -8,8 +8,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.harness.config.command_options import MOST_REPEATS
+from quorumquake.harness.config.limits import Unit
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.drill.rank_test import Tested, can_differ, judge_shift
+from quorumquake.harness.drill.shifts import Tested, judge_shift
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Row, title_among
 from quorumquake.reports.drill.result import (
@@ -17,12 +19,11 @@ from quorumquake.reports.drill.result import (
     ComparedFailure,
     ComparedFigure,
     DrillResult,
-    Figure,
     Judgement,
     Summary,
-    Unit,
 )
 from quorumquake.reports.drill.summary import amount_words, figures_of, rows_of, summary_of
+from quorumquake.reports.statistics.rank_test import can_differ
 
 # A smaller difference is never relevant. Every loss of B is relevant, unless A has lost transfers too.
 _FLOORS: Final = {"in-doubt": 5.0, "down": 1.0, "reads-down": 1.0, "failed": 0.02, "slow": 0.02, "whole-again": 2.0}
@@ -75,8 +76,8 @@ class RowPair:
         """How many of its figures the rank test could call worse or better."""
         fair = (column for column in _FLOORS if column not in self._unfair and column not in self._left_out)
         have_lost = all(any(figure.least for figure in figures_of(rows, "lost")) for rows in (self._a, self._b))
-        tested = [column for column in fair if figures_of(self._a, column) and figures_of(self._b, column)]
-        differing = sum(can_differ(figures_of([*self._a, *self._b], column), _FLOORS[column]) for column in tested)
+        sides = {column: (figures_of(self._a, column), figures_of(self._b, column)) for column in fair}
+        differing = sum(can_differ([both], _FLOORS[column]) for column, both in sides.items() if all(both))
         return differing + (1 if have_lost else 0)
 
     @property

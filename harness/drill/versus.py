@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from quorumquake.harness.campaigns.fair_sides import for_both_sides
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RUN
@@ -16,9 +17,9 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.plan import PlannedDrill, as_outcome
-from quorumquake.harness.drill.rank_test import repeats_for_a_shift
 from quorumquake.harness.drill.row_files import read_rows
 from quorumquake.harness.drill.row_pair import most_tests
+from quorumquake.harness.drill.shifts import repeats_for_a_shift
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.drill import PlannedFailure
@@ -42,7 +43,7 @@ def plan_sides(options: Mapping[str, Any], limits: Sequence[DrillLimit], release
     cluster = cluster_in(options)
     if not cluster.new_servers and not cluster.simulated:
         raise UsageError("--versus starts a new cluster for each run, so it needs --cluster docker")
-    of_a = {"seed": secrets.randbits(32), **options}
+    of_a = {"seed": secrets.randbits(32), **options, **for_both_sides(options)}
     of_b = of_a | {"set": read_settings_list([*options.get("set", ()), *options["versus"]])}
     rows_a = _planned_rows(of_a)
     try:

@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns.batch import (
     slots_for,
     tested_words,
 )
+from quorumquake.harness.campaigns.fair_sides import for_both_sides
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
@@ -29,6 +30,7 @@ from quorumquake.harness.gate.limits import GateLimit, Requirement, judge_limit,
 from quorumquake.harness.gate.lockstep import LockstepTrial, plan_lockstep
 from quorumquake.harness.gate.result import StoredGate, dropped_by_budget
 from quorumquake.harness.gate.runner import GateRunner, run_lockstep, run_round
+from quorumquake.harness.history.run_folder import make_latest_above
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, added_workloads, plan_run, spec_of, used_client
 from quorumquake.harness.run.shared_options import shared_options
@@ -100,6 +102,8 @@ def out_of(path: Path) -> str | None:
 def _plan(gate: GateFile, typed: Mapping[str, Any], shared: Mapping[str, Any]) -> _PlannedGate:
     """Make all runs of a gate. ``shared`` has the options of ``quorumquake.toml``. Raises UsageError."""
     typed = {**shared_options(shared, _common_options(gate, typed)), **typed}
+    if len(gate.versions) > 1:
+        typed |= for_both_sides(_common_options(gate, typed))
     common = _common_options(gate, typed)
     if "cluster" not in common and not common.get("target", "").startswith("http"):
         raise UsageError(
@@ -150,6 +154,7 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
                 break
             before = time.monotonic()
             outcomes |= run_round(specs, runner, planned.limits, live)
+            _point_latest([outcomes[name] for name, spec in specs.items() if not spec.drill], planned.out)
             if interrupted := any(outcome.code == ExitCode.INTERRUPTED for outcome in outcomes.values()):
                 break
             longest_s = max(longest_s, time.monotonic() - before)
@@ -161,6 +166,12 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
         outcomes |= unmeasured(planned.limits, _by_release(planned.of_seeds, outcomes))
         outcomes |= dropped_by_budget(planned.file, rounds, done)
     return outcomes | in_lockstep | conclude_drills(drills, outcomes)
+
+
+def _point_latest(outcomes: Sequence[RunOutcome], out: Path) -> None:
+    """Point ``latest`` to the last of these runs. A run of a version does that only within the version's folder."""
+    if folders := [outcome.folder for outcome in outcomes if outcome.folder]:
+        make_latest_above(Path(folders[-1]), out)
 
 
 def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDrill]) -> list[dict[str, RunSpec]]:

@@ -1,59 +1,72 @@
 """What a gate asks of valid runs: limits on their measures, and events that they must reach."""
 
-import operator
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple, Self
 
-import msgspec
+from msgspec.structs import replace
 
-from quorumquake.checkers.run.reads import READ_MEASURES
-from quorumquake.harness.config.option_types import DURATION
+from quorumquake.harness.config.limits import WORST_FIRST, Limit, Unit, Verdict
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
+from quorumquake.harness.core.figure import PERCENTILES
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.records.reach import ROWS, Reach, total_reach
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.drill.result import LimitOutcome, margin_words
-from quorumquake.reports.statistics.measures import BACKUP_LAG, WRITES_DOWN
+from quorumquake.reports.drill.summary import amount_words, figure_words
+from quorumquake.reports.statistics.measures import (
+    BACKUP_LAG,
+    READ_LATENCIES,
+    STALENESS,
+    THROUGHPUT,
+    UNANSWERED,
+    WRITES_DOWN,
+    figure_in,
+)
 from quorumquake.reports.words.reach import row_name
 
-MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", WRITES_DOWN, "throughput", BACKUP_LAG)
 _RECOVERY: Final = "recovery"  # a run may have nothing to recover from, so one run of each release must measure it
 _UNMEASURED: Final = {  # why a run may lack any other measure
-    **dict.fromkeys(("p50", "p95", "p99"), "no operation succeeded"),
-    **dict.fromkeys(("unavailable", "throughput"), "the history has no operations to measure"),
-    **dict.fromkeys(READ_MEASURES, "no such read was measured; see --read-from and --zones"),
+    **dict.fromkeys((*PERCENTILES, "unavailable", THROUGHPUT, UNANSWERED), "the history has no operations to measure"),
+    **dict.fromkeys((*READ_LATENCIES, STALENESS), "no such read was measured; see --read-from and --zones"),
     BACKUP_LAG: "the run had no --backups",
     WRITES_DOWN: "the history names no keys that were written to TiKV",
 }
+_OTHER_UNITS: Final[Mapping[str, Unit]] = {THROUGHPUT: "rate", UNANSWERED: "share"}
 
 
-class GateLimit(NamedTuple):
+class _Judged(NamedTuple):
+    """The verdict on one run's figure, the room that it leaves, and that figure in words."""
+
+    verdict: Verdict
+    room: float
+    words: str
+
+
+class GateLimit(Limit):
     """A limit for a measure of a run."""
 
-    text: str
-    measure: str
-    holds: Callable[[float, float], bool]
-    value: float
+    UNITS = frozendict({name: _OTHER_UNITS.get(name, "seconds") for name in (*_UNMEASURED, _RECOVERY)})
+    EXAMPLE = "p99 < 200ms"
 
-    @staticmethod
-    def read(text: str) -> GateLimit:
+    @classmethod
+    def read(cls, text: str) -> Self:
         """Parse a limit such as ``p99 < 200ms``; raise a UsageError if the text is no limit."""
-        match = re.fullmatch(r"\s*([\w-]+)\s*([<>])\s*(\S+)\s*", text)
-        if match is None or match[1] not in (*MEASURES, *READ_MEASURES):
-            names = ", ".join([*MEASURES, "staleness", "read-p99", "stale-read-p99 and the like"])
-            raise UsageError(f"{text!r} is not a limit such as 'p99 < 200ms'; there are limits for {names}")
-        holds = operator.lt if match[2] == "<" else operator.gt
-        if match[1] != "throughput":
-            return GateLimit(text, match[1], holds, DURATION.read(match[3], f"the limit of {match[1]}"))
-        try:
-            return GateLimit(text, match[1], holds, float(match[3]))
-        except ValueError:
-            raise UsageError(f"{text!r}: the limit of throughput is a number of operations in a second") from None
+        limit = super().read(text)
+        if limit.failure:
+            raise UsageError(f"the limit {text!r} names a failure, which only the limits below [drill] can")
+        return limit
 
-    def figure(self, value: float) -> str:
-        """Return a value of the measure with its unit."""
-        return f"{float(f'{value:.3g}'):g}{'' if self.measure == 'throughput' else ' s'}"  # 1230, and not 1.23e+03
+    def judge(self, run: RunOutcome) -> _Judged | None:
+        """Judge the figure of a run, whatever else became of it; None if it lacks the figure."""
+        if self.measure not in run.measures:
+            return None
+        figure = figure_in(run.measures, run.bases, self.measure)
+        verdict, value = self.decide(figure)
+        words = figure_words(figure, self.unit)
+        if basis := run.bases.get(self.measure):
+            words += f", {basis.words}"
+        return _Judged(verdict, self.room(value), words)
 
 
 class Requirement(NamedTuple):
@@ -116,53 +129,51 @@ def unmeasured(limits: Sequence[GateLimit], groups: Mapping[str, Sequence[RunOut
 def judge_limit(limit: GateLimit, groups: Mapping[str, Sequence[RunOutcome]]) -> LimitOutcome:
     """Sum up a limit over the runs of all releases, which ``limited`` has judged: its worst figure and its margin."""
     runs = [run for outcomes in groups.values() for run in outcomes]
-    values = [run.measures[limit.measure] for run in runs if limit.measure in run.measures]
-    if not values:
+    found = [_in_gate(judged, run) for run in runs if (judged := limit.judge(run))]
+    if not found:
         return LimitOutcome(limit.text, limit.measure, "unknown", "not measured")
-    worst = max(values) if limit.holds is operator.lt else min(values)
-    why = f"at worst {limit.figure(worst)}"
+    verdict, room, words = min(found, key=lambda judged: (WORST_FIRST.index(judged.verdict), judged.room))
+    why = f"at worst {words}"
     needed = any if limit.measure == _RECOVERY else all
-    if any(words.startswith(f"{limit.text}, ") for run in runs for words in run.broken_limits):
-        verdict = "broken"
-    elif not limit.holds(worst, limit.value):
-        verdict, why = "unknown", f"{why}, in a run that was crowded or not valid"
-    elif all(needed(limit.measure in run.measures for run in outcomes) for outcomes in groups.values()):
-        verdict = "holds"
-    else:
-        verdict, why = "unknown", f"{why}, but not measured in {len(runs) - len(values)} of {len(runs)} runs"
-    margin = margin_words(verdict, limit.figure(abs(limit.value - worst)))
+    if verdict == "holds" and not all(needed(limit.measure in run.measures for run in own) for own in groups.values()):
+        verdict, why = "unknown", f"{why}, but not measured in {len(runs) - len(found)} of {len(runs)} runs"
+    margin = margin_words(verdict, amount_words(abs(room), limit.unit))
     return LimitOutcome(limit.text, limit.measure, verdict, why, margin=margin)
+
+
+def _in_gate(judged: _Judged, run: RunOutcome) -> _Judged:
+    """Make a broken limit unknown if ``limited`` has not failed its run."""
+    if judged.verdict != "broken" or run.broken_limits:
+        return judged
+    return judged._replace(verdict="unknown", words=f"{judged.words}; {_excuse(run) or 'that run was not valid'}")
+
+
+def _excuse(run: RunOutcome) -> str:
+    """Say why the times of a run blame no cluster; empty if they do."""
+    return f"the machine was crowded: {run.crowding}" if run.crowding else run.harness_limit
 
 
 def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
     """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
 
-    A valid outcome fails if a limit is broken, and becomes unknown if the run lacks the measure of a limit.
-
-    Known anomalies excuse no broken limit, but on a crowded machine a broken limit makes the outcome unknown.
+    A valid outcome fails if a limit is broken. It becomes unknown if it lacks the measure of a limit, or has only
+    bounds that decide nothing. Known anomalies excuse no broken limit, but a crowded machine or a slow harness makes
+    the outcome unknown.
     """
-    broken = [
-        f"{limit.text}, but it was {limit.figure(outcome.measures[limit.measure])}"
-        for limit in limits
-        if limit.measure in outcome.measures and not limit.holds(outcome.measures[limit.measure], limit.value)
-    ]
-    untested = [limit for limit in limits if limit.measure in _UNMEASURED and limit.measure not in outcome.measures]
-    if outcome.code == ExitCode.VALID and untested and not broken:
-        summary = f"{untested[0].text}, but {_UNMEASURED[untested[0].measure]}"
-        return msgspec.structs.replace(
-            outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
-        )
-    if outcome.code != ExitCode.VALID or not broken:
+    if outcome.code != ExitCode.VALID:
         return outcome
-    if outcome.crowding:
-        summary = f"{'; '.join(broken)}; the machine was crowded: {outcome.crowding}"
-        return msgspec.structs.replace(
-            outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
+    found: dict[Verdict, list[str]] = {"broken": [], "unknown": [], "holds": []}
+    for limit in limits:
+        if judged := limit.judge(outcome):
+            found[judged.verdict].append(f"{limit.text}, but it was {judged.words}")
+        elif limit.measure in _UNMEASURED:
+            found["unknown"].append(f"{limit.text}, but {_UNMEASURED[limit.measure]}")
+    broken, excuse = found["broken"], _excuse(outcome)
+    if broken and not excuse:
+        summary = "; ".join(broken)
+        return replace(
+            outcome, code=ExitCode.ANOMALY, headline="A limit was broken", summary=summary, broken_limits=broken
         )
-    return msgspec.structs.replace(
-        outcome,
-        code=ExitCode.ANOMALY,
-        headline="A limit was broken",
-        summary="; ".join(broken),
-        broken_limits=broken,
-    )
+    if untested := [*broken, excuse] if broken else found["unknown"]:
+        return replace(outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary="; ".join(untested))
+    return outcome

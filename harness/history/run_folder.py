@@ -152,6 +152,11 @@ def make_latest_beside(folder: Path) -> None:
     _point(folder.parent / LATEST, folder.name)
 
 
+def make_latest_above(folder: Path, base: Path) -> None:
+    """Point the link ``latest`` in ``base`` to a folder anywhere below it."""
+    _point(base / LATEST, os.path.relpath(folder, base))
+
+
 def write_whole(path: Path, content: bytes) -> None:
     """Write a file atomically: under a temporary name, synced, then renamed.
 

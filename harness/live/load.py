@@ -4,7 +4,6 @@ The rule for writes is that of ``checkers.run.write_outages``, applied to one en
 """
 
 import contextlib
-import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
@@ -12,6 +11,7 @@ from typing import Final
 
 from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.checkers.run.write_outages import ALL, Layout, lacked_service
+from quorumquake.harness.core.figure import percentile
 from quorumquake.harness.core.op import DUE, FAIL, INFO, INVOKE, OK, PART, READBACK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.records.live import WINDOW_S, Load
@@ -118,8 +118,8 @@ class RecentLoad:
         """Close the current second if ``number`` is a later one, and forget those before the window."""
         if number <= self._current:
             return
-        if took := sorted(self._latencies):
-            self._second(self._current).p99_ms = round(took[math.ceil(0.99 * len(took)) - 1] / MILLISECOND, 1)
+        if self._latencies:
+            self._second(self._current).p99_ms = round(percentile(self._latencies, 0.99) / MILLISECOND, 1)
         for old in range(self._current - WINDOW_S, min(number - WINDOW_S, self._current + 1)):
             self._seconds.pop(old, None)
         self._current, self._latencies = number, []

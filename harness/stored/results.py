@@ -7,6 +7,7 @@ import msgspec
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.harness.core.credentials import without_queries
+from quorumquake.harness.records.drill.table import DRILL_CHECKER
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format, Step
 from quorumquake.harness.stored.sentences import facts_of_anomaly
@@ -38,9 +39,19 @@ def _remove_queries(results: Content) -> None:
         verdict["note"] = without_queries(verdict.get("note", ""))
 
 
+def _flag_slow_harness(results: Content) -> None:
+    """In releases up to 0.7.0, only a remark on a drill's row said that the harness was a limit."""
+    for verdict in results.get("verdicts", ()):
+        table = verdict.get("details", {}).get("table", {}) if verdict["checker"] == DRILL_CHECKER else {}
+        for row in table.get("rows", ()):
+            if any(remark.startswith("The harness was a limit") for remark in row.get("remarks", ())):
+                row["is_harness_limit"] = True
+
+
 RESULTS_FILE: Final = Format(
     "the result of a run",
     Step(1, _add_facts, unless="has_facts"),
     Step(2, _describe_incidents),
     Step(3, _remove_queries),
+    Step(4, _flag_slow_harness),
 )

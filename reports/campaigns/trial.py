@@ -13,6 +13,7 @@ from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.reach import Reach
 from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports.drill.result import DrillComparison, DrillResult
+from quorumquake.reports.statistics.measures import Basis
 
 _VERDICTS: Final[Mapping[int, str]] = {
     ExitCode.VALID: "valid",
@@ -81,6 +82,8 @@ class RunOutcome(msgspec.Struct):
         crowding: as in ``Results``.
         only_fell_short: set if a trial of a search is unknown, but saw nothing wrong.
         dropped: the names of the runs that a gate's budget dropped. Set only in the extra outcome for the budget.
+        bases: the upper bound of each latency among the ``measures``, and the operations that it covers.
+        harness_limit: how the harness fell behind the rate, as a clause; empty if it did not.
     """
 
     code: ExitCode
@@ -108,6 +111,8 @@ class RunOutcome(msgspec.Struct):
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     only_fell_short: bool | msgspec.UnsetType = msgspec.UNSET
     dropped: list[str] | msgspec.UnsetType = msgspec.UNSET
+    bases: dict[str, Basis] = {}
+    harness_limit: str = ""
 
     @property
     def verdict(self) -> str:

@@ -1,5 +1,5 @@
 """The result of ``compare``, and how it is shown.
 
-``differences.py`` decides whether B is worse than A, with the statistics in ``change.py``. ``result.py`` holds the
+``differences.py`` decides whether B is worse than A, and ``change.py`` judges each number. ``result.py`` holds the
 result, and ``views.py`` shows it on the terminal and as a page.
 """

@@ -5,22 +5,15 @@ from collections.abc import Collection, Sequence
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, listed
-from quorumquake.reports.compare.change import (
-    geometric_mean,
-    is_more_frequent,
-    measure_change,
-    medians,
-    seeds_needed,
-)
+from quorumquake.reports.compare.change import Seeds, differences_in, is_more_frequent, risk_of_each
 from quorumquake.reports.compare.lockstep import LockstepSearches
 from quorumquake.reports.compare.result import (
     AFTER,
     BETTER,
-    ERROR,
     LABELS,
+    MAY_BE_WORSE,
     SAME,
     SEEDS,
-    THROUGHPUT,
     TOO_FEW,
     WORSE,
     AnomalyCount,
@@ -31,6 +24,7 @@ from quorumquake.reports.compare.result import (
     Side,
     UpgradeRuns,
 )
+from quorumquake.reports.statistics.rank_test import fewest_runs
 
 
 def compare_sides(
@@ -45,28 +39,30 @@ def compare_sides(
 ) -> Comparison:
     """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
 
-    Equal releases seem to differ with probability ``ERROR``.
+    Equal releases seem to differ with probability ``ERROR`` at most.
 
     ``upgrade`` adds the findings of runs with a rolling upgrade, and ``lockstep`` those of single requests. ``notes``
     and ``is_cost`` are passed on to the result, and do not affect the verdict. Each measure of either side must be
     judged, except the ``optional`` ones, which get a note.
     """
     measures = _measures(a, b)
-    common = [name for name in measures if _by_seed(a, b, name)]
+    common = [seeds for name in measures if (seeds := Seeds.of(a, b, name)).groups]
     names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
-    error = ERROR / max(len(common) + len(names), 1)
-    differences = [_difference(name, _by_seed(a, b, name), error) for name in common]
-    anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), error) for name in names]
+    risk = risk_of_each(len(common) + len(names))
+    differences = differences_in(common, len(common) + len(names), optional)
+    anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), risk) for name in names]
     worse = [
         f"{'more often' if anomaly.a else 'a new anomaly,'} {anomaly.name}"
         for anomaly in anomalies
         if anomaly.state == WORSE
     ]
     worse += [f"{difference.label} ({difference.percent})" for difference in differences if difference.state == WORSE]
-    needed = max(SEEDS, seeds_needed(error))
+    needed = max(SEEDS, fewest_runs(risk))
     undecided = _without_verdict(b) + _unjudged(
         a, b, [name for name in measures if name not in optional], differences, needed
     )
+    if doubts := [f"{each.label} ({each.percent})" for each in differences if each.state == MAY_BE_WORSE]:
+        undecided.append(f"B may be worse in {listed(doubts)}: add seeds, or compare runs with fewer faults.")
     judged = {difference.measure for difference in differences if difference.state != TOO_FEW}
     if rare := [name.removeprefix(AFTER) for name in measures if name in optional and name not in judged]:
         notes = [*notes, f"Too few seeds drew these faults to judge the recovery after them: {listed(rare)}."]
@@ -99,38 +95,6 @@ def _measures(a: Side, b: Side) -> list[str]:
     """Return the measures that any run has, in the order of the table."""
     names = {name for side in (a, b) for run in side.runs for name in run.measures}
     return [*(name for name in LABELS if name in names), *sorted(name for name in names if name.startswith(AFTER))]
-
-
-def _by_seed(a: Side, b: Side, measure: str) -> list[tuple[list[float], list[float]]]:
-    """Return a value of A and B for each seed, in groups of seeds that did the same tests.
-
-    Runs with the same seed have the same faults, so they are not independent: their geometric mean counts once.
-    """
-    groups: dict[tuple[str, ...], tuple[list[float], list[float]]] = {}
-    for number, side in enumerate((a, b)):
-        seeds: dict[int, list[ComparedRun]] = {}
-        for run in side.runs:
-            if measure in run.measures:
-                seeds.setdefault(run.seed, []).append(run)
-        for runs in seeds.values():
-            tests = tuple(sorted({run.test for run in runs}))
-            value = geometric_mean([run.measures[measure] for run in runs])
-            groups.setdefault(tests, ([], []))[number].append(value)
-    return [values for values in groups.values() if all(values)]
-
-
-def _difference(measure: str, groups: Sequence[tuple[list[float], list[float]]], error: float) -> Difference:
-    change = measure_change(groups, error)
-    state = TOO_FEW
-    if change.low is not None and change.high is not None:
-        rose, fell = change.low > 1, change.high < 1
-        if not rose and not fell:
-            state = SAME
-        elif measure == THROUGHPUT:
-            state = BETTER if rose else WORSE
-        else:
-            state = WORSE if rose else BETTER
-    return Difference(measure, *medians(groups), change, state)
 
 
 def _seeds_with(anomaly: str, side: Side) -> tuple[int, int]:

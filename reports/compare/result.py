@@ -4,33 +4,50 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.release_bugs import KnownBug
-from quorumquake.reports.compare.change import (
-    Change,
-    percent,
-    rounded,
-)
 from quorumquake.reports.compare.lockstep import LockstepSearches
 from quorumquake.reports.compare.upgrade_costs import NodeCost
-from quorumquake.reports.statistics.measures import WRITES_DOWN
+from quorumquake.reports.statistics.measures import ANSWERED_P50, THROUGHPUT, UNANSWERED, WRITES_DOWN, Basis
 
 ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference
-SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/compare.md names it
+SEEDS: Final = 8  # on each side, enough for the intervals of 32 numbers; docs/compare.md names it
 WORSE: Final = "worse"
 BETTER: Final = "better"
 SAME: Final = "no difference"
+MAY_BE_WORSE: Final = "may be worse"
 TOO_FEW: Final = "too few seeds"
 AFTER: Final = "recovery after "  # precedes the kind of fault in the name of a measure
-THROUGHPUT: Final = "throughput"
 LABELS: Final = {  # of the measures, in this order; the recoveries follow
     "p50": "latency p50",
     "p95": "latency p95",
     "p99": "latency p99",
+    ANSWERED_P50: "latency p50 of the answered",
+    UNANSWERED: "gave up or never began",
     THROUGHPUT: THROUGHPUT,
     "unavailable": "time without success",
     WRITES_DOWN: "outage of writes",
 }
+_SHORTEST_S: Final = NOTABLE_NS / SECOND
+_FLOORS: Final = {UNANSWERED: 0.01, "unavailable": _SHORTEST_S, WRITES_DOWN: _SHORTEST_S}
+_FOLD: Final = 10  # a ratio from this size on is written as a factor, a smaller one in percent
+
+
+def floor_of(measure: str) -> float:
+    """Return the value to which a smaller one is rounded up, because the ratio of two such values means nothing."""
+    return _SHORTEST_S if measure.startswith(AFTER) else _FLOORS.get(measure, 0.0)
+
+
+def rounded(value: float) -> float:
+    """Round a value to the three digits that readers see."""
+    return float(f"{value:.3g}")
+
+
+def percent(ratio: float) -> str:
+    """Format a ratio as a change: ``+4 %``, ``-12 %``, or ``15 x`` for a large one."""
+    return f"{ratio:,.0f} x" if ratio >= _FOLD else f"{(ratio - 1) * 100:+.0f} %".replace("-0 ", "+0 ")
 
 
 class ComparedRun(msgspec.Struct):
@@ -40,11 +57,12 @@ class ComparedRun(msgspec.Struct):
         test: the workload and the faults.
         verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
         measures: as in ``reports/statistics/measures.py``, with the recovery after each kind of fault and the longest
-            outage of writes. A shorter outage than ``NOTABLE_NS`` is rounded up to it, because 0 has no ratio.
+            outage of writes. None is below its ``floor_of``.
         known: the bugs that explain further anomalies, see ``--known``.
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
         reported: the titles of the findings that are only reported.
-        crowding: as in ``Results``. A crowded run has no measures.
+        crowding: how the machine was crowded, or the harness too slow. Such a run has no measures.
+        bases: the upper bound of each latency among the ``measures``, and the operations that it covers.
     """
 
     folder: str
@@ -58,6 +76,7 @@ class ComparedRun(msgspec.Struct):
     peaks: dict[str, int] = {}
     reported: list[str] = []
     crowding: str = ""
+    bases: dict[str, Basis] = {}
 
 
 class Side(msgspec.Struct):
@@ -68,15 +87,24 @@ class Side(msgspec.Struct):
     runs: list[ComparedRun]
 
 
+class Change(msgspec.Struct, frozen=True):
+    """The ratio of B's median to A's. If there are too few runs for an interval, ``low`` and ``high`` are None."""
+
+    ratio: float
+    low: float | None = None
+    high: float | None = None
+
+
 class Difference(msgspec.Struct):
     """How a measure differs.
 
     Attributes:
         measure: the key in ``ComparedRun.measures``.
-        a: the median of the runs of A, in seconds or operations per second; see ``change.medians``.
+        a: the median of the runs of A, in seconds, in operations per second, or as a share.
         b: the median of the runs of B.
         change: the ratio of ``b`` to ``a``.
-        state: ``worse``, ``better``, ``no difference`` or ``too few seeds``.
+        state: ``worse``, ``better``, ``no difference``, ``may be worse`` or ``too few seeds``.
+        lower_bounds: for ``a`` and for ``b``, whether it is only a lower bound.
     """
 
     measure: str
@@ -84,6 +112,7 @@ class Difference(msgspec.Struct):
     b: float
     change: Change
     state: str
+    lower_bounds: tuple[bool, bool] = (False, False)
 
     @property
     def label(self) -> str:

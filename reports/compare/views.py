@@ -8,7 +8,6 @@ from urllib.parse import quote
 
 import msgspec
 
-from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import link_label
 from quorumquake.harness.core.text import count, duration, listed
@@ -17,27 +16,31 @@ from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.release_bugs import KnownBug
 from quorumquake.harness.records.usage import MEASURES, amount
 from quorumquake.reports.campaigns.many_runs import runs_headline
-from quorumquake.reports.compare.change import Change, percent, rounded
 from quorumquake.reports.compare.lockstep import LockstepFinding, LockstepSearches
 from quorumquake.reports.compare.result import (
     BETTER,
-    THROUGHPUT,
+    MAY_BE_WORSE,
     TOO_FEW,
     WORSE,
+    Change,
     Comparison,
     Difference,
     Side,
     UpgradeRuns,
+    floor_of,
+    percent,
+    rounded,
 )
 from quorumquake.reports.pages.render import render_page
-from quorumquake.reports.statistics.measures import WRITES_DOWN
+from quorumquake.reports.statistics.measures import THROUGHPUT, UNANSWERED
 from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.upgrade.words import COST_HEADS
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bug_rows, method_words
 
 INTERVALS: Final = (
-    "In 99 of 100 comparisons, all changes lie within their intervals. So B may still be worse by as much as an "
-    "interval permits. More runs make it narrower."
+    "In 99 of 100 comparisons, a change lies within its interval. So B may still be worse by as much as an interval "
+    "permits. More runs make it narrower. Latencies cover all planned operations from their planned start; one with "
+    ">= rests on operations that gave up or never began."
 )
 _HEADLINES: Final = {ExitCode.VALID: "No regression found", ExitCode.ANOMALY: "B is worse than A"}
 _COST_HEADLINES: Final = {
@@ -63,7 +66,8 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
     text.blank()
     for row in (_HEADS, *map(difference_cells, comparison.differences)):
         label, a, b, change, interval, state = row
-        text.add(f"{label:<32}{a:>8}{b:>8}{change:>7}{interval:>18} {state}".rstrip())
+        start = f"{label} {a:>{max(36 - len(label), 0)}}"  # a long label may take room that the value leaves
+        text.add(f"{start}{b:>10}{change:>7}{interval:>18} {'?' if state == MAY_BE_WORSE else state}".rstrip())
     _add_usage(text, comparison)
     if comparison.known:
         text.blank()
@@ -169,14 +173,15 @@ def summary(comparison: Comparison) -> str:
     new = [finding for finding in comparison.lockstep.findings if not finding.accepted] if comparison.lockstep else []
     review = f" Review {count(len(new), 'finding')} of the search in lockstep." if new else ""
     if comparison.is_cost:
-        return f"The upgrade caused no new anomaly, and no number is worse by more than chance explains.{review}"
-    return f"B has no new anomaly, and no number is worse by more than chance explains.{review}"
+        return f"The upgrade caused no new anomaly, and no number is worse by a relevant amount.{review}"
+    return f"B has no new anomaly, and no number is worse by a relevant amount.{review}"
 
 
 def difference_cells(difference: Difference) -> tuple[str, str, str, str, str, str]:
     """Return the cells of a row: the measure, its values, the change with its interval, and what that means."""
-    a, b = (_value(difference.measure, value) for value in (difference.a, difference.b))
-    state = difference.state if difference.state in (WORSE, BETTER) else ""
+    values = zip((difference.a, difference.b), difference.lower_bounds, strict=True)
+    a, b = (_value(difference.measure, value, is_lower_bound=is_lower) for value, is_lower in values)
+    state = difference.state if difference.state in (WORSE, BETTER, MAY_BE_WORSE) else ""
     return difference.label, a, b, difference.percent, _interval(difference.change), state
 
 
@@ -232,12 +237,12 @@ def _runs(side: Side | UpgradeRuns) -> str:
     return runs_headline([run.verdict for run in side.runs])
 
 
-def _value(measure: str, value: float) -> str:
+def _value(measure: str, value: float, *, is_lower_bound: bool) -> str:
     value = rounded(value)
     if measure == THROUGHPUT:
         return f"{value:,.0f}/s" if value >= 100 else f"{value:.3g}/s"
-    is_floor = measure == WRITES_DOWN and value * SECOND <= NOTABLE_NS
-    return f"{'<= ' if is_floor else ''}{duration(round(value * SECOND))}"
+    sign = ">=" if is_lower_bound else "<=" if value == floor_of(measure) else ""
+    return sign + (f"{value * 100:.3g} %" if measure == UNANSWERED else duration(round(value * SECOND)))
 
 
 def _interval(change: Change) -> str:

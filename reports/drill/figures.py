@@ -3,7 +3,8 @@
 import math
 from typing import Final
 
-from quorumquake.reports.drill.result import COLUMNS, Figure, Summary
+from quorumquake.harness.core.figure import Figure
+from quorumquake.reports.drill.result import COLUMNS, Summary
 
 UNKNOWN: Final = "unknown"
 NO_OUTAGE: Final = "none"

@@ -3,9 +3,10 @@
 import xml.etree.ElementTree as ET
 from typing import Final
 
+from quorumquake.harness.config.limits import Unit
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import printable
-from quorumquake.reports.drill.result import COLUMNS, DrillResult, FailureSummary, Summary, Unit
+from quorumquake.reports.drill.result import COLUMNS, DrillResult, FailureSummary, Summary
 from quorumquake.reports.drill.summary import figure_words, rows_of
 
 _TEXT: Final = 1_000  # characters of an explanation

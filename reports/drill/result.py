@@ -1,6 +1,5 @@
 """The result of the command ``drill``, as in its ``drill.json``, and the comparison of two such results."""
 
-import math
 import os
 import re
 from pathlib import Path
@@ -8,7 +7,9 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from quorumquake.harness.config.limits import Unit, Verdict
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.records.drill.table import Table
 
 DRILL_RESULT: Final = "drill.json"
@@ -16,7 +17,6 @@ DRILL_PAGE: Final = "drill.html"  # in the folder of one run; the folder of the 
 WORKLOAD: Final = "payments"  # it names the folder with the runs
 _FOLDER_NAME: Final = re.compile(r"\d{8}T\d{6}Z-seed\d+.*")
 
-Unit = Literal["transfers", "seconds", "share"]
 Judgement = Literal["worse", "better", "equal", "more-repeats", "unknown", "not-judged"]
 
 
@@ -45,22 +45,6 @@ COLUMNS: Final = {
     "whole-again": Column("whole again", "seconds"),
     "failed-after": Column("failed after", "share"),
 }
-
-
-class Figure(msgspec.Struct, frozen=True):
-    """A figure with the bounds that the record proves. They are the same if it is exact.
-
-    Attributes:
-        most: None if only a lower bound is known, as for a service that did not return while the fault lasted.
-    """
-
-    least: float
-    most: float | None
-
-    @property
-    def upper(self) -> float:
-        """``most``, or infinity."""
-        return math.inf if self.most is None else self.most
 
 
 class Summary(msgspec.Struct, frozen=True):
@@ -153,7 +137,7 @@ class LimitOutcome(msgspec.Struct, frozen=True):
 
     text: str
     column: str
-    verdict: Literal["holds", "broken", "unknown"]
+    verdict: Verdict
     why: str
     rows: dict[str, str] = {}
     margin: str = ""

@@ -1,15 +1,16 @@
 """Takes the figures of a drill from the tables of its repeats, and sums them up."""
 
-import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from statistics import median
 
 from quorumquake.checkers.drill.after_repair import worst_stretch
+from quorumquake.harness.config.limits import Unit
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.table import Down, Row, Transfers, title_among
-from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, Repeat, Summary, Unit
+from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
 
 
 def figure_of(row: Row, column: str) -> Figure | None:
@@ -69,8 +70,8 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
         return None
 
     def bounds(choose: Callable[[list[float]], float]) -> Figure:
-        most = choose([figure.upper for figure in figures])
-        return Figure(choose([figure.least for figure in figures]), None if math.isinf(most) else most)
+        least = choose([figure.least for figure in figures])
+        return Figure.between(least, choose([figure.upper for figure in figures]))
 
     states = Counter(down.state for row in rows if row.state == "measured" and (down := down_of(row, column)))
     return Summary(len(figures), bounds(median), bounds(min), bounds(max), dict(states.items()))
@@ -101,6 +102,8 @@ def summarise_rows(rows: Sequence[Row]) -> FailureSummary:
 
 def amount_words(amount: float, unit: Unit) -> str:
     """Format an amount with its unit: ``12.3 s``, ``4.5%``, ``3 transfers``."""
+    if unit == "rate":
+        return f"{float(f'{amount:.3g}'):,g}/s"  # 1,230, and not 1.23e+03
     if unit == "seconds":
         return duration(round(amount * SECOND)) if amount else "0 s"
     return f"{amount * 100:.3g}%" if unit == "share" else f"{amount:,.10g} transfer{'' if amount == 1 else 's'}"

@@ -22,6 +22,7 @@ lazy from matplotlib.path import Path
 
 from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.figure import percentile
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
@@ -211,7 +212,8 @@ def _draw_quantiles(axes: Any, at: npt.NDArray[np.float64], latency: Longs) -> N
     edges = np.linspace(at.min(), at.max() + 1e-9, min(_BUCKETS, len(at) // 10) + 1)
     buckets: Series = pd.Series(latency).groupby(np.searchsorted(edges, at, side="right") - 1)
     low, median, high = (
-        buckets.quantile(share).where(buckets.size() >= 5).reindex(range(len(edges) - 1)) for share in (0.05, 0.5, 0.95)
+        buckets.agg(percentile, share).where(buckets.size() >= 5).reindex(range(len(edges) - 1))
+        for share in (0.05, 0.5, 0.95)
     )
     middle = (edges[:-1] + edges[1:]) / 2
     axes.fill_between(middle, low, high, color=OKAY, alpha=0.22, linewidth=0, label="5 % to 95 %")

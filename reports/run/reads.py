@@ -5,10 +5,11 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.run.reads import QUANTILES, WAYS, ReadStatistics, quantile
+from quorumquake.checkers.run.reads import WAYS, ReadStatistics
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.harness.config.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.figure import PERCENTILES, percentile
 from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.text import duration, listed
 from quorumquake.harness.core.time import MILLISECOND
@@ -48,7 +49,7 @@ def reads_section(reads: Mapping[str, ReadStatistics] | None, spec: Mapping[str,
         return None
     words = [f"{way} {_latency(own, 0.5)}" for way, own in by_way.items()]
     return ReadsSection(
-        f"median latency: {', '.join(words)}" if words else "no read succeeded",
+        f"median latency of the successes: {', '.join(words)}" if words else "no read succeeded",
         (
             (*_READ_HEADS, *(["in the clients' zone"] if zones else [])),
             [_read_row(way, own, stores if zones else None) for way, own in by_way.items()],
@@ -74,18 +75,18 @@ def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | No
     answers = sum(reads.stores.values())
     shares = [reads.served_as.get(way, 0) + reads.served_as.get(SAFE_TS, 0)]
     shares += [] if near is None else [sum(reads.stores.get(store, 0) for store in near if store is not None)]
-    median = min(round(quantile(reads.stalenesses, 0.5)), reads.worst_staleness)  # a long run may round the median up
+    median = min(round(percentile(reads.stalenesses, 0.5)), reads.worst_staleness)  # a long run may round the median up
     return [
         way,
         f"{sum(reads.latencies.values()):,}",
-        *(_latency(reads, share) for share in QUANTILES.values()),
+        *(_latency(reads, share) for share in PERCENTILES.values()),
         *(duration(ns) if ns else "none" for ns in (median, reads.worst_staleness)),
         *(f"{100 * served // answers} %" if answers else "-" for served in shares),
     ]
 
 
 def _latency(reads: ReadStatistics, share: float) -> str:
-    return duration(round(quantile(reads.latencies, share)))
+    return duration(round(percentile(reads.latencies, share)))
 
 
 def _zone_row(zone: str, zones: Zones, described: _Described) -> list[str]:

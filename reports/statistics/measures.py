@@ -1,42 +1,104 @@
 """The measures of a run, which ``compare`` and the limits of a gate use."""
 
+from collections.abc import Mapping
 from typing import Final
 
-import numpy as np
+import msgspec
 
 from quorumquake.checkers.backups.checker import NAME as BACKUPS
-from quorumquake.checkers.run.outline import LongHistory
-from quorumquake.checkers.run.stats import (
-    Stats,
-    clients_work,
-)
+from quorumquake.checkers.run.latencies import Latencies, Timing
+from quorumquake.checkers.run.reads import WAYS, ReadStatistics
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.run.write_outages import WRITE_OUTAGE, write_outage_in
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.figure import PERCENTILES, Figure, percentile
+from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.columns import OK_CODE
-from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.statistics.overview import QUANTILES, Overview
+from quorumquake.reports.statistics.overview import Overview
 
 WRITES_DOWN: Final = "write-outage"
 BACKUP_LAG: Final = "backup-lag"
+THROUGHPUT: Final = "throughput"
+UNANSWERED: Final = "unanswered"
+ANSWERED_P50: Final = "answered-p50"
+STALENESS: Final = "staleness"
+_READS: Final = ("read", *(f"{way}-read" for way in WAYS))
+READ_LATENCIES: Final = tuple(f"{reads}-{name}" for reads in _READS for name in PERCENTILES)
 
 
-def measure(history: History, seen: Overview) -> dict[str, float]:
-    """Return the measures by which releases are compared, with times in seconds. Omit any that the run lacks.
+class Basis(msgspec.Struct, frozen=True):
+    """The operations that a latency covers.
 
-    - ``p50``, ``p95`` and ``p99``: latency of the successful operations.
-    - ``throughput``: successful operations in a second.
+    Attributes:
+        most: the upper bound of the latency in seconds; None if it rests on operations without an answer.
+        answered: the number of those that succeeded, or ended with a conflict or a refusal.
+    """
+
+    most: float | None
+    answered: int
+    gave_up: int
+    never_began: int
+
+    @property
+    def words(self) -> str:
+        """A phrase such as ``of 2,250 operations, of which 12 gave up and 1,240 never began``."""
+        lacking = {"gave up": self.gave_up, "never began": self.never_began}
+        which = " and ".join(f"{number:,} {what}" for what, number in lacking.items() if number)
+        operations = count(self.answered + self.gave_up + self.never_began, "operation")
+        return f"of {operations}, {f'of which {which}' if which else 'all answered'}"
+
+
+def figure_in(measures: Mapping[str, float], bases: Mapping[str, Basis], name: str) -> Figure:
+    """Return a measure with its bounds. ``measures`` has the lower one; only a latency has a basis."""
+    return Figure(measures[name], bases[name].most if name in bases else measures[name])
+
+
+def measure(
+    seen: Overview, timing: Timing, reads: Mapping[str, ReadStatistics] | None = None
+) -> tuple[dict[str, float], dict[str, Basis]]:
+    """Return the measures of the clients' work, with times in seconds, and the basis of each latency.
+
+    A measure that the run lacks is left out.
+
+    - ``p50``, ``p95`` and ``p99``: lower bounds for the latency of all planned operations, from their planned start.
+      ``READ_LATENCIES`` are the same for the ``reads``.
+    - ``answered-p50``: the median of the operations that got an answer.
+    - ``unanswered``: the share of the planned operations that gave up or never began.
+    - ``throughput``: successful operations in a second of the main phase.
     - ``recovery``: from the end of a fault until every client has succeeded again, at worst.
     - ``unavailable``: the longest time without a successful operation, although some were tried.
+    - ``staleness``: that of the worst read.
     """
-    found = dict(zip(QUANTILES, _latencies(history), strict=True)) if seen.ok else {}
-    if seen.duration_ns:
-        found["throughput"] = seen.ok * SECOND / seen.duration_ns
+    by_way = {f"{way}-read-": own.planned for way, own in (reads or {}).items()}
+    found: dict[str, float] = {}
+    bases: dict[str, Basis] = {}
+    for prefix, latencies in {"": timing.latencies, "read-": sum(by_way.values(), Latencies()), **by_way}.items():
+        for name, share in PERCENTILES.items() if any(latencies.counts) else ():
+            figure = latencies.figure(share)
+            found[prefix + name] = figure.least
+            bases[prefix + name] = Basis(figure.most, *map(round, latencies.counts))
+    answered, *unanswered = counts = timing.latencies.counts
+    if answered:
+        found[ANSWERED_P50] = percentile(timing.latencies.answered, 0.5) / SECOND
+    if any(counts):
+        found[UNANSWERED] = sum(unanswered) / sum(counts)
+    if timing.throughput is not None:
+        found[THROUGHPUT] = timing.throughput
     if times := recoveries(seen):
         found["recovery"] = max(times.values())
     if seen.longest_outage is not None:
         found["unavailable"] = seen.longest_outage.length / SECOND
-    return found
+    if reads and any(own.latencies for own in reads.values()):
+        found[STALENESS] = max(own.worst_staleness for own in reads.values()) / SECOND
+    return found, bases
+
+
+def harness_limit(spec: RunSpec, timing: Timing) -> str:
+    """Say that the harness did not keep the rate of a run; empty if it did. In virtual time, it is never slow."""
+    if spec.simulated or not timing.missed:
+        return ""
+    return f"the harness did not keep the rate: {count(timing.missed, 'operation')} never began, with clients free"
 
 
 def measure_lag(results: Results) -> dict[str, float]:
@@ -50,14 +112,6 @@ def measure_writes(results: Results) -> dict[str, float]:
     outage = write_outage_in(results)
     is_measured = WRITE_OUTAGE in results.details_of(Stats.name)
     return {WRITES_DOWN: outage.length / SECOND if outage else 0.0} if is_measured else {}
-
-
-def _latencies(history: History) -> list[float]:
-    if isinstance(history, LongHistory):
-        return [history.outline.latency(share) / SECOND for share in QUANTILES.values()]
-    done = np.flatnonzero(clients_work(history) & (history.type == OK_CODE) & (history.pair >= 0))
-    took = history.time[done] - history.time[history.pair[done]]
-    return np.quantile(took / SECOND, list(QUANTILES.values())).tolist()
 
 
 def recoveries(seen: Overview) -> dict[str, float]:

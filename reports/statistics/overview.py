@@ -28,7 +28,6 @@ from quorumquake.harness.history.history import History
 Frame = Any  # a ``pandas.DataFrame``, whose types pyright cannot follow
 Series = Any  # a ``pandas.Series``
 
-QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
 _STEPS: Final = 300  # points of a curve of balances
 _ACCOUNTS: Final = 24  # accounts that are drawn
 

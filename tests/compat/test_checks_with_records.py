@@ -230,5 +230,5 @@ def test_the_options_in_a_file_are_used():
 
 def test_a_gate_has_its_limit_and_its_search_in_lockstep():
     gate = read_gate(STORED / "gate.toml")
-    assert [GateLimit.read(each).value for each in gate.limits] == [120]
+    assert [GateLimit.read(each).bound for each in gate.limits] == [120]
     assert "v8.5.3" in plan_lockstep(gate.lockstep, gate.versions, gate.options, 1).announcement

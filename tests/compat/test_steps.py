@@ -15,6 +15,7 @@ from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
@@ -182,3 +183,13 @@ def test_a_drill_gets_its_parts_and_loses_the_credentials_of_its_driver(read):
     drill = read(DRILL_FILE, content, DrillResult)
     assert drill.parts == [["store-dies", "zone-lost"], ["majority-lost"]]
     assert SECRET not in drill.settings["--driver"]
+
+
+def test_a_remark_on_a_slow_harness_becomes_a_flag(read):
+    content = stored("9445bb34/drill/payments/20270109T134952Z-seed5/results.json")
+    assert not table_of(read(RESULTS_FILE, content, Results)).rows[0].is_harness_limit
+    row = next(verdict for verdict in content["verdicts"] if verdict["checker"] == "drill")["details"]["table"]["rows"][
+        0
+    ]
+    row["remarks"] = ["The harness was a limit: 40 payments began late or never, although clients were free."]
+    assert table_of(read(RESULTS_FILE, content, Results)).rows[0].is_harness_limit

@@ -5,11 +5,11 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.results import Results
 
 DRILL_CHECKER: Final = "drill"
-HARNESS_LIMIT: Final = "The harness was a limit"  # begins each remark that blames the harness
 BASELINE: Final = "baseline"
 ROW_NAME: Final = r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}"
 # Our own rows in their order, with their titles. The rows of a user's files follow them.
@@ -75,6 +75,7 @@ class Service(msgspec.Struct, frozen=True):
     Attributes:
         failed: those that were not acknowledged, including ``not_begun`` and those in doubt.
         p99: the latency of the acknowledged ones, from their planned start; None if there are too few.
+        p99_of_all: the same for all that were due, for limits; None if there are too few, and before 0.8.0.
     """
 
     due: int
@@ -82,6 +83,7 @@ class Service(msgspec.Struct, frozen=True):
     not_begun: int
     p50: float | None
     p99: float | None
+    p99_of_all: Figure | None = None
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -162,6 +164,7 @@ class Row(msgspec.Struct, frozen=True):
         held: the sum of the lengths of its lasting faults; None in older drills, whose rows have one fault.
         title: the words that its scenario has for it; empty if they are those of ``FAILURES``.
         digest: equal for rows with equal steps; empty if they are those of our own row with this name.
+        is_harness_limit: whether the harness itself began payments late, or had no CPU left.
     """
 
     failure: str
@@ -183,6 +186,7 @@ class Row(msgspec.Struct, frozen=True):
     held: float | None = None
     title: str = ""
     digest: str = ""
+    is_harness_limit: bool = False
 
 
 class Table(msgspec.Struct, frozen=True):

@@ -212,7 +212,10 @@ def test_a_payment_that_did_not_begin_has_failed_and_latency_counts_from_the_pla
 )
 def test_the_limits_of_the_test_itself_are_named(made, strain, words):
     strains = [Strain(ns(time), *(strain if FAULT < time <= 30 else (0, 1))) for time in range(0, END, 2)]
-    found = Load(columns(made()), 20).limits(ns(FAULT), ns(30), strains)
+    load = Load(columns(made()), 20)
+    found = load.limits(ns(FAULT), ns(30), strains)
+    blames_harness = not {"clients were free", "whole core"}.isdisjoint(words)
+    assert load.is_harness_limit(ns(FAULT), ns(30), strains, has_pause=False) == blames_harness
     assert [word in remark for word, remark in zip(words, found, strict=True)] == [True] * len(words)
 
 

@@ -1,4 +1,4 @@
-"""Intervals for the change between two sets of runs, held against all ways to deal the runs, and against scipy."""
+"""The rank test and Fisher's test, held against all ways to deal the runs, and against scipy."""
 
 import itertools
 import math
@@ -8,14 +8,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.reports.compare.change import is_more_frequent, measure_change, seeds_needed
+from quorumquake.harness.core.figure import Figure
+from quorumquake.reports.compare.change import is_more_frequent
+from quorumquake.reports.statistics.rank_test import Shift, fewest_runs
 
 VALUES = st.floats(1e-3, 1e3) | st.integers(0, 3).map(float)  # also equal ones, and 0
 
 
+def shift_of(groups):
+    return Shift([[[Figure(value, value) for value in side] for side in group] for group in groups])
+
+
 def differs(groups, error):
-    change = measure_change(groups, error)
-    return change.low is not None and not change.low <= 1 <= change.high
+    low, high = shift_of(groups).interval(error / 2)
+    return not low <= 0 <= high
 
 
 @given(st.lists(VALUES, min_size=6, max_size=6), st.lists(VALUES, min_size=4, max_size=4), st.sampled_from([0.1, 0.3]))
@@ -40,32 +46,27 @@ def test_the_interval_agrees_with_the_test_of_mann_and_whitney(runs_a, runs_b, s
     assert differs([(a, b)], 0.05) == (mannwhitneyu(a, b, method="exact").pvalue <= 0.05)
 
 
-def test_the_interval_contains_the_true_change():
+def test_the_interval_contains_the_true_shift():
     random = np.random.default_rng(5)
-    changes = [
-        measure_change([(random.lognormal(size=9), 3 * random.lognormal(size=9)) for _ in range(2)], 0.05)
-        for _ in range(1000)
-    ]
-    missed = sum(not change.low <= 3 <= change.high for change in changes)
+    shifts = [shift_of([(random.normal(size=9), 3 + random.normal(size=9)) for _ in range(2)]) for _ in range(1000)]
+    missed = sum(not low <= 3 <= high for low, high in (shift.interval(0.025) for shift in shifts))
     assert 20 <= missed <= 70  # 50 are expected, and a few less since the ranks are discrete
 
 
 def test_large_sets_use_the_normal_distribution():
     random = np.random.default_rng(5)
-    groups = [(random.lognormal(size=size), 1.2 * random.lognormal(size=size)) for size in (99, 100, 101)]
-    exact = measure_change(groups[:1], 0.01)
-    large = measure_change(groups, 0.01)
-    assert large.low < 1.2 < large.high
-    assert large.high / large.low < exact.high / exact.low
+    groups = [(random.normal(size=size), 0.2 + random.normal(size=size)) for size in (60, 61, 62)]
+    exact, large = (shift_of(some).interval(0.005) for some in (groups[:1], groups))
+    assert large[0] < 0.2 < large[1]
+    assert large[1] - large[0] < exact[1] - exact[0]
 
 
-@pytest.mark.parametrize("error", [0.05, 0.01, 0.001])
-def test_fewer_runs_than_needed_have_no_interval(error):
-    needed = seeds_needed(error)
+@pytest.mark.parametrize("risk", [0.025, 0.005, 0.0005])
+def test_fewer_runs_than_needed_have_no_interval(risk):
+    needed = fewest_runs(risk)
     for runs in (1, needed - 1, needed):
-        change = measure_change([([1.0] * runs, [9.0] * runs)], error)
-        assert change.ratio == 9
-        assert (change.low is None) == (change.high is None) == (runs < needed)
+        interval = shift_of([([1.0] * runs, [9.0] * runs)]).interval(risk)
+        assert interval == ((-math.inf, math.inf) if runs < needed else (8, 8))
 
 
 @pytest.mark.parametrize(("a", "b"), [(0, 1), (1, 1), (1, 8), (1, 9), (1, 20), (19, 20), (20, 20)])

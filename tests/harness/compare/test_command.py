@@ -109,7 +109,7 @@ def test_a_longer_outage_of_writes_is_worse(compare, sets, tmp_path):
         file.write_text(json.dumps(results))
     code, text, _ = compare(sets / "old", tmp_path / "down")
     assert code == ExitCode.ANOMALY
-    assert re.search(r"outage of writes +<= 1 s +17 s +17 x .* worse\n", text), text
+    assert re.search(r"outage of writes +<=1 s +17 s +17 x .* worse\n", text), text
 
 
 def test_other_scenarios_and_settings_are_named(compare, sets, tmp_path):
@@ -122,6 +122,17 @@ def test_other_scenarios_and_settings_are_named(compare, sets, tmp_path):
     scenarios, settings = json.loads(compare(tmp_path / "old", tmp_path / "same", "--format", "json")[1])["notes"]
     assert "only A has kill at 5 s for 1 s; only B has kill at 36 s for 1 s" in scenarios
     assert "only A has tikv: tick = 1s; only B has tikv: tick = 2s" in settings
+
+
+def test_debug_information_that_only_one_side_loaded_is_named(compare, sets, tmp_path):
+    for name, choice in (("old", "dropped"), ("same", "kept")):
+        for file in shutil.copytree(sets / name, tmp_path / name, symlinks=True).glob("bank/2*/spec.json"):
+            spec = json.loads(file.read_text())
+            spec["description"]["debug_info"] = f"1.9 GB for each store, {choice}"
+            file.write_text(json.dumps(spec))
+    (note,) = json.loads(compare(tmp_path / "old", tmp_path / "same", "--format", "json")[1])["notes"]
+    assert "debug information in 0 of 7 runs of A, and in 7 of 7 of B" in note
+    assert not json.loads(compare(tmp_path / "old", sets / "same", "--format", "json")[1])["notes"]
 
 
 def test_times_from_a_crowded_machine_prove_no_regression(compare, sets, tmp_path):

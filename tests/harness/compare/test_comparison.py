@@ -8,10 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.reports.compare.change import seeds_needed
+from quorumquake.reports.compare.change import risk_of_each
 from quorumquake.reports.compare.differences import compare_sides
-from quorumquake.reports.compare.result import ERROR, SEEDS, ComparedRun, Side
+from quorumquake.reports.compare.result import SEEDS, ComparedRun, Side
 from quorumquake.reports.compare.views import comparison_text, difference_cells
+from quorumquake.reports.statistics.rank_test import fewest_runs
 
 
 def side(random, seeds, slower=1.0, tests=("bank", "append", "set")):
@@ -58,7 +59,7 @@ def test_a_reader_can_compute_the_change_from_the_values_in_its_row(times_a, tim
         assert abs(shown - expected) <= error + 1e-6
         low, high = map(change_in_percent, interval.split(" to "))
         assert low[0] - low[1] - 1 <= shown <= high[0] + high[1] + 1
-        assert {"worse": shown >= 0, "better": shown <= 0, "": True}[state]
+        assert {"worse": shown >= 0, "better": shown <= 0, "may be worse": True, "": True}[state]
 
 
 def test_the_comparison_and_its_guide_name_the_same_number_of_seeds():
@@ -68,7 +69,7 @@ def test_the_comparison_and_its_guide_name_the_same_number_of_seeds():
     assert f"use at least {SEEDS} for each release" in " ".join(comparison_text(few).split())
     guide = Path(__file__).parents[3] / "docs/compare.md"
     assert f"Use at least {SEEDS} seeds for each release" in " ".join(guide.read_text().split())
-    assert seeds_needed(ERROR / 64) == SEEDS
+    assert fewest_runs(risk_of_each(32)) == SEEDS
 
 
 def states(comparison):
@@ -81,7 +82,7 @@ def test_runs_with_the_same_seed_count_once(seeds):
     """They have the same faults. Counted on their own, they would show differences where there are none."""
     random = np.random.default_rng(1)
     found = [set(states(compare_sides(side(random, seeds), side(random, seeds))).values()) for _ in range(300)]
-    assert sum(states != {"no difference"} for states in found) <= 8  # 3 are expected
+    assert sum(not states.isdisjoint({"worse", "better"}) for states in found) <= 8  # 3 are expected
 
 
 def test_a_large_difference_is_found_in_both_directions():
@@ -94,8 +95,7 @@ def test_a_large_difference_is_found_in_both_directions():
 
 @pytest.mark.parametrize(("before", "after", "state"), [(0, 1, "worse"), (1, 2, "no difference"), (1, 12, "worse")])
 def test_an_anomaly_that_a_has_too_must_become_more_frequent(before, after, state):
-    random = np.random.default_rng(1)
-    sides = [side(random, 12, tests=("bank",)) for _ in range(2)]
+    sides = [side(np.random.default_rng(1), 12, tests=("bank",)) for _ in range(2)]
     for release, broken in zip(sides, (before, after), strict=True):
         for run in release.runs[:broken]:
             run.verdict, run.anomalies = "anomaly", ["lost-update"]
@@ -108,8 +108,7 @@ def test_an_anomaly_that_a_has_too_must_become_more_frequent(before, after, stat
 @pytest.mark.parametrize(("verdict", "test"), [("unknown", "bank"), ("failed", "set")])
 def test_a_test_without_a_verdict_leaves_the_comparison_undecided(verdict, test):
     """One unknown run is enough. Failed runs are left out, unless a test has no others."""
-    random = np.random.default_rng(1)
-    old, new = side(random, 9), side(random, 9)
+    old, new = (side(np.random.default_rng(1), 9) for _ in range(2))
     for run in new.runs if verdict == "failed" else new.runs[:1]:
         if run.test == test:
             run.verdict, run.measures = verdict, {} if verdict == "failed" else run.measures
@@ -119,8 +118,7 @@ def test_a_test_without_a_verdict_leaves_the_comparison_undecided(verdict, test)
 
 @pytest.mark.parametrize(("in_a", "in_b", "words"), [(9, 0, "Only A"), (0, 9, "Only B"), (2, 2, "too few seeds")])
 def test_each_number_must_be_judged_unless_its_fault_was_only_drawn(in_a, in_b, words):
-    random = np.random.default_rng(1)
-    sides = [side(random, 9, tests=("bank",)) for _ in range(2)]
+    sides = [side(np.random.default_rng(1), 9, tests=("bank",)) for _ in range(2)]
     for release, seeds in zip(sides, (in_a, in_b), strict=True):
         for run in release.runs[:seeds]:
             run.measures["recovery after kill"] = 1.0

@@ -8,10 +8,11 @@ from msgspec.structs import replace
 from scipy.stats import mannwhitneyu
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.drill.compare import comparison_of
-from quorumquake.harness.drill.rank_test import can_differ, judge_shift, repeats_for_a_shift
+from quorumquake.harness.drill.shifts import judge_shift, repeats_for_a_shift
 from quorumquake.harness.records.drill.table import Row, Seconds
-from quorumquake.reports.drill.result import Figure
+from quorumquake.reports.statistics.rank_test import can_differ
 from tests.harness.drill.cases import SKIPPED, SPOILT, drill, repeat, row
 
 DRAWS = 400
@@ -217,9 +218,9 @@ def test_the_repeats_for_one_odd_run_suffice_and_fewer_do_not(tests):
 
 
 def test_a_figure_that_cannot_differ_gets_no_judgement_however_it_is_split():
-    assert can_differ(times(10, 11.3), 1.0)
+    assert can_differ([(times(10), times(11.3))], 1.0)
     figures = times(0, 0, 0, 0, 1.1, 1.1, 1.1, 1.1)
-    assert not can_differ(figures, 1.0)
+    assert not can_differ([(figures[::2], figures[1::2])], 1.0)
     for a, b in ((figures[:4], figures[4:]), (figures[4:], figures[:4])):
         assert judge_shift(a, b, 1.0, 1).judgement not in ("worse", "better")
 

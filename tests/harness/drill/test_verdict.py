@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.parts import joined
 from quorumquake.harness.drill.plan import as_outcome
 from quorumquake.harness.records.drill.table import Down, Seconds, Service
 from quorumquake.harness.records.losses import PERMITTED
 from quorumquake.reports.campaigns.ci_output import junit
-from quorumquake.reports.drill.result import Figure
 from tests.harness.drill.cases import SKIPPED, SPOILT, drill, repeat, row
 
 CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN}
@@ -35,6 +35,11 @@ CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCod
         ("failed <= 7%", [row()], "holds"),
         ("failed < 7%", [row()], "broken"),
         ("slow < 150ms", [row()], "broken"),
+        ("slow < 1s", [row()], "unknown"),  # 7 % failed, and 0.7.0 stored only the p99 of the others
+        ("slow < 1s", [row(service=Service(100, 0, 0, 0.01, 0.2))], "holds"),
+        ("slow < 1s", [row(service=Service(100, 7, 0, 0.01, 0.2, Figure(0.3, 0.3)))], "holds"),
+        ("slow < 1s", [row(service=Service(100, 7, 0, 0.01, 0.2, Figure(0.3, None)))], "unknown"),
+        ("slow < 1s", [row(service=Service(100, 7, 0, 0.01, 0.2, Figure(8, None)))], "broken"),
         ("in-doubt < 3", [row()], "broken"),
         ("in-doubt < 4", [row()], "holds"),
         ("whole-again < 5s", [row()], "holds"),
@@ -170,7 +175,7 @@ def test_a_limit_says_what_the_figure_means():
 
 
 def test_payments_that_the_harness_began_late_break_no_limit_of_theirs():
-    late = row(remarks=["The harness was a limit: 7 payments began late or never, although clients were free."])
+    late = row(is_harness_limit=True)
     result = drill(repeat(late), limits=["failed < 5%", "slow < 100ms", "down < 5s"])
     assert [limit.verdict for limit in result.limits] == ["unknown", "unknown", "broken"]
 

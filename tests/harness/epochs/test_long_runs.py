@@ -6,6 +6,8 @@ import shutil
 import msgspec
 import pytest
 
+from quorumquake.checkers.run.outline import timing_in
+from quorumquake.checkers.run.planned_starts import Pace
 from quorumquake.checkers.run.stats import outages
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.check.parts import history_of
@@ -75,7 +77,8 @@ def test_the_outline_measures_what_the_whole_history_does(run):
     assert exact.outages
     assert outlined == msgspec.structs.replace(exact, duration_ns=outlined.duration_ns)
     assert len(outages(whole, [])) == len(exact.outages)
-    assert measure(long, outlined)["p50"] == pytest.approx(measure(whole, exact)["p50"], rel=0.015)
+    (of_long, _), (of_whole, _) = (measure(outlined, timing_in(history, Pace(0))) for history in (long, whole))
+    assert of_long["answered-p50"] == pytest.approx(of_whole["answered-p50"], rel=0.015)
     assert "n" not in vars(long)  # no epoch was read
 
 

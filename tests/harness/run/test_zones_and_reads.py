@@ -2,15 +2,13 @@
 
 import json
 import re
-from collections import Counter
 from pathlib import Path
 
-import numpy as np
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from quorumquake.checkers.run.reads import find_reads, measure_reads, quantile
+from quorumquake.checkers.run.latencies import Timing
+from quorumquake.checkers.run.planned_starts import Pace, load_of
+from quorumquake.checkers.run.reads import find_reads
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.trial import RunTrial
@@ -24,6 +22,8 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
+from quorumquake.reports.statistics.measures import measure
+from quorumquake.reports.statistics.overview import overview
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
 SHORT, LONG = 'time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'
@@ -92,6 +92,14 @@ def test_a_stale_read_stays_in_the_zone_of_the_clients_and_others_cross_zones():
     cluster.run(main())
 
 
+def reads_in(history):
+    """Return the reads of a history without a fixed rate, and their measures."""
+    reads = find_reads(history, load_of(history, Pace(0)))
+    return reads, {
+        name: it for name, it in measure(overview(history), Timing(), reads)[0].items() if name != "unavailable"
+    }
+
+
 def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_snapshot_lacks():
     def done(began_s, ended_s, **notes):
         return [Op(0, began_s * SECOND, 0, INVOKE, "f"), Op(0, ended_s * SECOND, 0, OK, "f", ext=notes)]
@@ -104,16 +112,10 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
         *done(8, 11, start_ts=30),
         *done(11, 20, start_ts=1, final=True),
     ]
-    reads = find_reads(History.from_ops(ops))
+    reads, measures = reads_in(History.from_ops(ops))
     assert {way: own.stalenesses for way, own in reads.items()} == {"stale": {5 * SECOND: 1}, "leader": {0: 1}}
-    measures = measure_reads(reads)
-    assert [measures[name] for name in ("staleness", "stale-read-p99", "leader-read-p50", "read-p50")] == [5, 1, 3, 2]
+    assert [measures[name] for name in ("staleness", "stale-read-p99", "leader-read-p50", "read-p50")] == [5, 1, 3, 1]
     assert "follower-read-p99" not in measures
-
-
-@given(st.lists(st.integers(0, 5) | st.integers(0, 100 * SECOND), min_size=1), st.sampled_from([0.5, 0.95, 0.99, 1]))
-def test_a_quantile_of_counted_times_is_that_of_their_list(times, share):
-    assert quantile(Counter(times), share, SECOND) == np.quantile([time / SECOND for time in times], share)
 
 
 @pytest.mark.long
@@ -126,8 +128,7 @@ def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options)
     assert outcome.code == ExitCode.VALID
     folder = Path(outcome.folder)
     assert (len(list(folder.glob("epochs/*/summary.json"))) > 2) == ("epoch_size" in options)
-    reads = find_reads(History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs))
-    exact = measure_reads(reads)
+    reads, exact = reads_in(History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs))
     assert "stale-read-p99" in exact
     assert {name: outcome.measures[name] for name in exact} == pytest.approx(exact, rel=0.01)
     page = (folder / "report.html").read_text()

@@ -65,13 +65,13 @@ def test_a_margin_of_a_drill_claims_only_what_the_record_proves(limit, changes, 
 @pytest.mark.parametrize(
     ("text", "figures", "crowding", "expected"),
     [
-        ("p99 < 2s", [0.5, 1.5], "", ("holds", "0.5 s to spare")),
-        ("p99 < 1s", [0.5, 1.5], "", ("broken", "missed by 0.5 s")),
+        ("p99 < 2s", [0.5, 1.5], "", ("holds", "500 ms to spare")),
+        ("p99 < 1s", [0.5, 1.5], "", ("broken", "missed by 500 ms")),
         ("p99 < 1s", [0.5, 1.5], "others", ("unknown", "")),
         ("p99 < 2s", [0.5, None], "", ("unknown", "")),
         ("p99 < 2s", [None], "", ("unknown", "")),
         ("recovery < 2s", [0.5, None], "", ("holds", "1.5 s to spare")),
-        ("throughput > 100", [3000, 1330], "", ("holds", "1230 to spare")),
+        ("throughput > 100", [3000, 1330], "", ("holds", "1,230/s to spare")),
     ],
 )
 def test_a_margin_of_a_gate_is_that_of_its_worst_run(text, figures, crowding, expected):
