@@ -84,6 +84,7 @@ class RunOutcome(msgspec.Struct):
         dropped: the names of the runs that a gate's budget dropped. Set only in the extra outcome for the budget.
         bases: the upper bound of each latency among the ``measures``, and the operations that it covers.
         harness_limit: how the harness fell behind the rate, as a clause; empty if it did not.
+        planted: the value of ``--bug``, if the run had one.
     """
 
     code: ExitCode
@@ -113,6 +114,7 @@ class RunOutcome(msgspec.Struct):
     dropped: list[str] | msgspec.UnsetType = msgspec.UNSET
     bases: dict[str, Basis] = {}
     harness_limit: str = ""
+    planted: str | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:
