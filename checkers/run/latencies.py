@@ -46,6 +46,12 @@ class Latencies(msgspec.Struct):
         """The numbers of operations that were answered, gave up, and never began."""
         return sum(self.answered.values()), sum(self.gave_up.values()), sum(self.never_began.values())
 
+    def with_share_of(self, whole: Latencies) -> Latencies:
+        """Add to these operations, which are a part of the ``whole``, their share of those that never began."""
+        share = sum(self.counts) / max(sum(whole.counts[:2]), 1)
+        never_began = {time: number * share for time, number in whole.never_began.items()}
+        return Latencies(self.answered, self.gave_up, never_began)
+
     def figure(self, share: float) -> Figure:
         """Return a percentile of all operations in seconds. There must be at least one."""
         least = percentile(_merged(self.answered, self.gave_up, self.never_began), share)

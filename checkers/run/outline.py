@@ -16,8 +16,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, grouped
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.checkers.run.latencies import Timing, timing_of
-from quorumquake.checkers.run.planned_starts import Pace, load_of
+from quorumquake.checkers.run.planned_starts import Pace, load_of, spans_of
 from quorumquake.checkers.run.reads import ReadStatistics, find_reads
 from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
 from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_details
@@ -57,7 +56,6 @@ class EpochSummary(msgspec.Struct):
         kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
         reads: the statistics of each way to read, if the run compares them; None in the files of older versions.
         writes: when each region took writes; None if that could not be measured, or in the files of older versions.
-        timing: the latencies and the throughput of its load; None before 0.8.0.
     """
 
     sha256: str
@@ -73,7 +71,6 @@ class EpochSummary(msgspec.Struct):
     kept: list[tuple[int, int, int, int]]
     reads: dict[str, ReadStatistics] | None = None
     writes: list[RegionWrites] | None = None
-    timing: Timing | None = None
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
@@ -107,7 +104,6 @@ def summarise(history: History, shown: Shown, threads: int, zones: str, pace: Pa
         zones: the value of ``--zones``. With zones, the summary always compares the ways to read.
         pace: how the run planned its load.
     """
-    load = load_of(history, pace, is_whole=False)
     calls = calls_of(history)
     begun = history.time[calls.invoked]
     ended = np.where(calls.completed < 0, -1, history.time[calls.completed])
@@ -141,8 +137,7 @@ def summarise(history: History, shown: Shown, threads: int, zones: str, pace: Pa
         errors=count_errors(history),
         longest_gap=(0, 0) if widest is None else (int(successes[widest]), int(successes[widest + 1])),
         kept=list(map(tuple, table[_needed(history, table, threads)].tolist())),
-        reads=find_reads(history, load, _rounded) if zones or shown.modes else {},
-        timing=timing_of(history, load, pace.limit_ns, _rounded),
+        reads=find_reads(history, load_of(history, pace), rounded) if zones or shown.modes else {},
     )
 
 
@@ -157,7 +152,7 @@ def _histogram(took: Longs) -> Histogram:
     return dict(zip(buckets.tolist(), counts.tolist(), strict=True))
 
 
-def _rounded(ns: int) -> int:
+def rounded(ns: int) -> int:
     """Round a duration to the nearest histogram bucket, so that any run has only about 1,000 different durations."""
     return round(math.exp(round(math.log(ns) / _STEP) * _STEP)) if ns > 0 else 0
 
@@ -209,8 +204,8 @@ class Outline:
         rows: the epochs.
         entries: the number of entries in all histories, without copies.
         last_at: the highest index that an entry has in the whole run.
+        common_spans: the clients' operations between the epochs, as ``spans_of`` returns them.
         reads: the statistics of each way to read; None if a summary lacks them, since a part would mislead.
-        timing: the latencies and the throughput of the load; None if a summary lacks them.
     """
 
     def __init__(self, common: History | None) -> None:
@@ -218,6 +213,7 @@ class Outline:
         self.rows: list[EpochRow] = []
         self.entries = common.n if common else 0
         self.last_at = (common.op(common.n - 1).ext or {}).get(AT, 0) if common else -1
+        self.common_spans = spans_of(common) if common else np.zeros((0, 3), np.int64)
         self._nemesis = common.nemesis_ops() if common else []
         self._end_ns = int(common.time[-1]) if common else 0
         self._counts: dict[str, Counter[str]] = defaultdict(Counter)
@@ -227,7 +223,6 @@ class Outline:
         self._writes: list[RegionWrites] | None = []
         self.longest_gap = (0, 0)
         self.reads: dict[str, ReadStatistics] | None = {}
-        self.timing: Timing | None = Timing()
 
     def add(self, number: int, summary: EpochSummary) -> None:
         """Add the counts, latencies and errors of the next epoch (a part of a long run) to the run's totals."""
@@ -241,7 +236,6 @@ class Outline:
             self.reads = None
         else:
             self.reads |= {way: reads + self.reads.get(way, ReadStatistics()) for way, reads in summary.reads.items()}
-        self.timing = self.timing and summary.timing and self.timing + summary.timing
         if self._writes is None or summary.writes is None:
             self._writes = None
         else:
@@ -405,15 +399,6 @@ class LongHistory(History):
         except BaseException:
             self.__dict__ = unread  # half of the columns must not pass for a history
             raise
-
-
-def timing_in(history: History, pace: Pace) -> Timing:
-    """Return the latencies and the throughput of a run. That reads the epochs whose summaries lack them."""
-    if not isinstance(history, LongHistory):
-        return timing_of(history, load_of(history, pace), pace.limit_ns)
-    parts = (history.part(row.number) for row in history.outline.rows)
-    timings = (timing_of(part, load_of(part, pace, is_whole=False), pace.limit_ns, _rounded) for part in parts)
-    return history.outline.timing or sum(timings, Timing())
 
 
 def compared_reads(

@@ -54,8 +54,15 @@ class Load(NamedTuple):
     due: float
 
 
-def load_of(history: History, pace: Pace, *, is_whole: bool = True) -> Load:
-    """Return the load of a run, or of an epoch if ``is_whole`` is false."""
+def spans_of(history: History) -> Longs:
+    """Return a row for each operation of the clients: its start, its end and its process."""
+    calls = calls_of(history)
+    return np.column_stack((history.time[calls.invoked], ends_of(history, calls), history.process[calls.invoked]))
+
+
+def load_of(history: History, pace: Pace, spans: Longs | None = None) -> Load:
+    """Return the load of a run. For an epoch, ``spans`` adds the operations of other histories to its own."""
+    spans = spans_of(history) if spans is None else spans
     healings = np.flatnonzero(history.f == f_code(history, HEAL_ALL))
     end = min([begin_of_final_phase(history), *healings[-1:].tolist()])
     every = calls_of(history)
@@ -65,12 +72,10 @@ def load_of(history: History, pace: Pace, *, is_whole: bool = True) -> Load:
     due = 0.0
     threads = sum(len(lane.threads) for lane in pace.lanes)
     for lane in pace.lanes:
-        own, occupying = (np.isin(history.process[each.invoked] % threads, lane.threads) for each in (calls, every))
+        own, occupying = (np.isin(of % threads, lane.threads) for of in (history.process[calls.invoked], spans[:, 2]))
         if own.any():
-            # An epoch lacks the operations of its neighbours, which keep clients busy too.
-            clients = len(lane.threads) if is_whole else -(-len(lane.threads) // 2)
             starts = history.time[calls.invoked[own]]
-            waits[own], dropped = _queue(starts, _Busy(history, every.where(occupying), clients), pace, lane)
+            waits[own], dropped = _queue(starts, _Busy(spans[occupying], len(lane.threads)), pace, lane)
             never_began += dropped
             due += lane.factor * _due_between(pace.rate, int(starts[0]), int(starts[-1]))
     return Load(calls, waits, np.array(never_began, np.int64), due)
@@ -84,11 +89,11 @@ def ends_of(history: History, calls: Calls) -> Longs:
 class _Busy:
     """The times in which at least ``clients`` of these operations were open."""
 
-    def __init__(self, history: History, calls: Calls, clients: int) -> None:
-        times = np.concatenate((ends_of(history, calls), history.time[calls.invoked]))
+    def __init__(self, spans: Longs, clients: int) -> None:
+        times = np.concatenate((spans[:, 1], spans[:, 0]))
         order = np.argsort(times, kind="stable")
         self._times = times[order]
-        is_full = np.cumsum(np.where(order < len(calls.invoked), -1, 1)) >= clients
+        is_full = np.cumsum(np.where(order < len(spans), -1, 1)) >= clients
         self._so_far = np.append(0, np.cumsum(np.diff(self._times) * is_full[:-1]))
 
     def between(self, times: Longs) -> Longs:

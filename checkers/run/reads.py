@@ -32,7 +32,7 @@ class ReadStatistics(msgspec.Struct):
         worst_staleness: the highest one. It stays exact if the others are rounded.
         stores: how many answers each store gave.
         served_as: how many answers were given in each way.
-        planned: the latencies of all planned reads, for limits.
+        planned: the latencies of all reads that began, from their planned start.
     """
 
     latencies: dict[int, int] = {}
@@ -117,11 +117,11 @@ def _planned(
     read_shares: Mapping[tuple[str, str], float],
     rounded: Rounding,
 ) -> dict[str, Latencies]:
-    """Return the latencies of all planned reads, by read mode.
+    """Return the latencies of all reads that began, from their planned start, by read mode.
 
     ``reads`` has the mode of each successful read, by the index of its completion. The history does not say whether
     another operation would have been a read. So one that did not succeed counts with ``read_shares``: the share of
-    reads among the successes of its name and mode. One that never began counts with the mode's share of the load.
+    reads among the successes of its name and mode.
     """
     took, is_answered = latencies_in(history, load)
     groups: dict[tuple[str, float, bool], list[int]] = defaultdict(list)
@@ -135,8 +135,6 @@ def _planned(
     for (way, weight, answered), times in groups.items():
         if own := counted(times, rounded, weight):
             found[way] += Latencies(answered=own) if answered else Latencies(gave_up=own)
-    for own in found.values():
-        own.never_began = counted(load.never_began.tolist(), rounded, sum(own.counts) / len(took))
     return found
 
 

@@ -10,11 +10,11 @@ import msgspec
 
 from quorumquake.checkers.evidence import merge
 from quorumquake.checkers.run.coverage import Coverage
-from quorumquake.checkers.run.outline import compared_reads, timing_in
+from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.findings import failure_finding, findings_of, only_falls_short, reported_findings
-from quorumquake.harness.check.pace import pace_of
+from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding

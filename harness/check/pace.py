@@ -1,8 +1,13 @@
-"""How a run planned its load."""
+"""How a run planned its load, and how that load went."""
 
-from quorumquake.checkers.run.planned_starts import Lane, Pace
+import numpy as np
+
+from quorumquake.checkers.run.latencies import Timing, timing_of
+from quorumquake.checkers.run.outline import LongHistory, rounded
+from quorumquake.checkers.run.planned_starts import Lane, Pace, load_of, spans_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.load_rate import LoadRate
+from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, is_reader
 
 
@@ -16,3 +21,18 @@ def pace_of(spec: RunSpec) -> Pace:
         return Pace(spec.time_limit_ns, rate, [Lane(threads)])
     writers, readers = ([thread for thread in threads if is_reader(thread) == reads] for reads in (False, True))
     return Pace(spec.time_limit_ns, rate, [Lane(writers), Lane(readers, 1 / WRITES_PER_READ)])
+
+
+def timing_in(history: History, pace: Pace) -> Timing:
+    """Return the latencies and the throughput of a run. That reads the epochs of a long run, one at a time."""
+    if not isinstance(history, LongHistory):
+        return timing_of(history, load_of(history, pace), pace.limit_ns)
+    rows = history.outline.rows
+    total = Timing()
+    spans = history.outline.common_spans
+    for row, end in zip(rows, [*(row.begin_ns for row in rows[1:]), pace.limit_ns], strict=False):
+        part = history.part(row.number)
+        spans = np.concatenate((spans[spans[:, 1] >= row.begin_ns], spans_of(part)))  # earlier ones keep clients busy
+        load = load_of(part, pace._replace(limit_ns=end), spans)
+        total += timing_of(part, load, pace.limit_ns, rounded)
+    return total

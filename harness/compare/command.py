@@ -6,11 +6,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from quorumquake.checkers.run.outline import timing_in
 from quorumquake.checkers.run.upgrade import UpgradeStep
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
-from quorumquake.harness.check.pace import pace_of
+from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.compare.conditions import other_debug_info, other_options, other_scenarios, other_settings

@@ -70,7 +70,7 @@ def measure(
     - ``unavailable``: the longest time without a successful operation, although some were tried.
     - ``staleness``: that of the worst read.
     """
-    by_way = {f"{way}-read-": own.planned for way, own in (reads or {}).items()}
+    by_way = {f"{way}-read-": own.planned.with_share_of(timing.latencies) for way, own in (reads or {}).items()}
     found: dict[str, float] = {}
     bases: dict[str, Basis] = {}
     for prefix, latencies in {"": timing.latencies, "read-": sum(by_way.values(), Latencies()), **by_way}.items():

@@ -6,10 +6,10 @@ import shutil
 import msgspec
 import pytest
 
-from quorumquake.checkers.run.outline import timing_in
 from quorumquake.checkers.run.planned_starts import Pace
 from quorumquake.checkers.run.stats import outages
 from quorumquake.harness.check.files import judge_file
+from quorumquake.harness.check.pace import timing_in
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config import epoch_sizes
