@@ -187,7 +187,7 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
     assert json.loads(results_json(results))["anomalies"][0]["recognised"]["relation"] == "matches"
     for text, link in (
         (run_text(results, overview(history)), label.link),
-        (write_report(folder, history).read_text(), f'href="#bug-{label.id}"'),  # the page includes our report
+        (write_report(folder, history).read_text(), f'href="{label.link}"'),
         (first_finding(results), label.link),
     ):
         assert link in text
