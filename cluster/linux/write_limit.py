@@ -3,8 +3,10 @@
 import contextlib
 import re
 import subprocess
+import sys
 import time
 from pathlib import Path
+from subprocess import DEVNULL, PIPE
 from typing import Final
 
 from quorumquake.cluster.linux.loop_disk import BLOCK
@@ -14,6 +16,19 @@ _CGROUPS: Final = Path("/sys/fs/cgroup")
 _VERSION_1: Final = "blkio.throttle.write_iops_device"
 _VERSION_2: Final = "io.max"
 _TRIAL_S: Final = 3.0
+# Only direct writes wait for the limit, and they need an aligned buffer. The dd of uutils lacks one, and then writes
+# through the page cache without a word.
+_WRITE: Final = f"""
+import fcntl, mmap, os, sys
+group, file, count = sys.argv[1], *map(int, sys.argv[2:])
+block = mmap.mmap(-1, {BLOCK})
+fcntl.fcntl(file, fcntl.F_SETFL, os.O_DIRECT)
+os.write(os.open(group, os.O_WRONLY), b"0")
+os.write(1, b".")
+for _ in range(count):
+    os.write(file, block)
+os._exit(0)
+"""
 
 
 def why_no_write_limit() -> str:
@@ -57,16 +72,26 @@ class WriteLimit:
 
         Returns the seconds that this took, or after which it was given up; 0 if it failed.
         """
-        script = f'echo $$ >"$0" && exec dd if=/dev/zero bs={BLOCK} count={count} oflag=direct'
-        command = ["/bin/sh", "-c", script, str(self._file.with_name("cgroup.procs"))]
-        began = time.monotonic()
-        try:
-            subprocess.run(command, stdout=descriptor, stderr=subprocess.DEVNULL, timeout=_TRIAL_S, check=True)  # noqa: S603
-        except subprocess.TimeoutExpired:
-            pass
-        except subprocess.CalledProcessError:
-            return 0.0
-        return time.monotonic() - began
+        command = [
+            sys.executable,
+            "-I",
+            "-S",
+            "-c",
+            _WRITE,
+            self._file.with_name("cgroup.procs"),
+            str(descriptor),
+            str(count),
+        ]
+        with subprocess.Popen(command, stdout=PIPE, stderr=DEVNULL, pass_fds=[descriptor]) as writer:  # noqa: S603
+            assert writer.stdout is not None
+            writer.stdout.read(1)  # a slow start of Python must not pass for a slow disk
+            began = time.monotonic()
+            try:
+                if writer.wait(_TRIAL_S):
+                    return 0.0
+            except subprocess.TimeoutExpired:
+                writer.kill()
+            return time.monotonic() - began
 
 
 def _file_of(pid: int) -> Path:
