@@ -25,9 +25,10 @@ START_S: Final = 60  # after this time without success, a server counts as unabl
 KILLED: Final = 137  # the exit code after SIGKILL
 
 # What servers log if they give up because of their disks. TiKV ends itself after a minute without a successful write.
-# Raft Engine has words of its own; etcd's NOSPACE means its quota.
+# Raft Engine has words of its own, and so has the SQLite of PD's dashboard; etcd's NOSPACE means its quota.
 DISK_FULL: Final = re.compile(
-    r"No space left on device|os error 28\b|\bENOSPC\b|(?-i:\bStorageFull\b|\bnospace\b)", re.IGNORECASE
+    r"No space left on device|os error 28\b|\bENOSPC\b|database or disk is full|(?-i:\bStorageFull\b|\bnospace\b)",
+    re.IGNORECASE,
 )
 DISK_HANGS: Final = re.compile(r"fail-fast: (?:TiKV self-killed due to disk|disk probe timed out)")
 # What they log if they cannot read their own files.

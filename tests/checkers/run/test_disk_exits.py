@@ -44,6 +44,7 @@ def fatal(message):
 
 
 LOST_LOG = fatal("failed to start raft_server: Other([region 2] 3 validate state fail: entry at 9 doesn't exist)")
+DASHBOARD = f'{TIME} [FATAL] [service.go:46] ["Failed to initialize database"] [error="database or disk is full"]'
 
 
 def ended(*log, at_s=15, code=1, node="kv1", **fields):
@@ -67,6 +68,9 @@ def judged(kind, *exits, verified=True, healed=True):
     ("kind", "exit_", "valid"),
     [
         ("disk-full", ended(FULL), True),
+        ("disk-full", ended(DASHBOARD), True),
+        ("disk-full", ended("panic: database or disk is full", "\t/src/dashboard/model.go:12", code=2), True),
+        ("kill", ended(DASHBOARD), "unknown"),
         ("disk-full", ended(NO_SPACE, *[ROUTINE] * 20, DEFECT), False),
         ("disk-full", ended(HANGS), True),
         ("disk-stall", ended(HANGS, at_s=21), True),  # it could end only after the thaw
