@@ -1,5 +1,8 @@
 """Reads the TidbCluster in a manifest for Kubernetes, as TiDB Operator 1.6 does."""
 
+import math
+import re
+from fractions import Fraction
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import value_at
@@ -9,7 +12,6 @@ from quorumquake.harness.config.deployment import Server
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import listed, printable
 
 _KIND: Final = "TidbCluster"
@@ -46,6 +48,11 @@ _KNOWN_IN_MAPS: Final = {
     "pd.replication.": ("enable-placement-rules", "location-labels", "max-replicas", "strictly-match-label"),
 }
 _MILLISECONDS: Final = ("wait-for-lock-timeout", "wake-up-delay-duration")  # Operator makes numbers of their digits
+_QUANTITY: Final = re.compile(r"\+?((?:\d{1,30}(?:\.\d{0,30})?|\.\d{1,30})(?:[eE][-+]?\d\d?)?)([KMGTPE]i|[numkMGTPE]|)")
+_UNITS: Final = {
+    **{prefix: Fraction(1000) ** power for power, prefix in enumerate([*"num", "", *"kMGTPE"], -3)},
+    **{f"{prefix}i": Fraction(1024) ** power for power, prefix in enumerate("KMGTPE", 1)},
+}
 
 
 def read_manifest(documents: list[dict[Any, Any]]) -> Described:
@@ -83,8 +90,15 @@ def read_manifest(documents: list[dict[Any, Any]]) -> Described:
             of_type(each, str, "each of storeLabels") for each in part(tikv, "storeLabels", list, "spec.tikv")
         ],
         notes=notes,
-        store_memory=parse_size(value_at(tikv, "limits.memory")) or 0,
+        store_memory=_bytes(value_at(tikv, "limits.memory") or 0, "spec.tikv.limits.memory"),
     )
+
+
+def _bytes(quantity: object, where: str) -> int:
+    """Read a Quantity of Kubernetes. Unlike in TiKV's sizes, ``G`` is decimal, and ``m`` means thousandths."""
+    if not (found := _QUANTITY.fullmatch(str(quantity).strip())):
+        raise UsageError(f"{where} must be a quantity of Kubernetes, such as 4Gi, not {printable(str(quantity))}")
+    return math.ceil(Fraction(found[1]) * _UNITS[found[2]])
 
 
 def _the_cluster(documents: list[dict[Any, Any]]) -> dict[Any, Any]:

@@ -9,6 +9,7 @@ from quorumquake.cluster.tikv.pd.two_sites import rules_of
 from quorumquake.cluster.tikv.settings.machine_share import Machine
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
 from quorumquake.cluster.tikv.setup.store import RunNeeds
+from quorumquake.cluster.tikv.topology.manifest import read_manifest
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -156,6 +157,35 @@ def test_limits_of_servers_are_named_and_bound_the_memory(tmp_path, monkeypatch,
     spec = spec_of(tmp_path / name, "store-dies")
     assert any(note.startswith("left out") and note.endswith(left_out) for note in notes(spec).splitlines())
     assert settings(spec, "kv1", "tikv")["memory-usage-limit"] == "2304MB"
+
+
+def manifest_with_memory(quantity):
+    spec = {"pd": {"replicas": 3}, "tikv": {"replicas": 3, "limits": {"memory": quantity}}}
+    return read_manifest([{"kind": "TidbCluster", "spec": spec}])
+
+
+@pytest.mark.parametrize(
+    ("quantity", "size"),
+    [
+        ("4G", 4 * 10**9),
+        ("4Gi", 4 << 30),
+        ("3435973836800m", 3_435_973_837),  # as Kubernetes prints 3.2Gi
+        ("3.2Gi", 3_435_973_837),
+        ("512M", 512 * 10**6),
+        ("900000k", 9 * 10**8),
+        ("129e6", 129 * 10**6),
+        ("1E", 10**18),
+        (4_000_000_000, 4 * 10**9),
+    ],
+)
+def test_the_memory_of_a_manifest_is_a_quantity_of_kubernetes(quantity, size):
+    assert manifest_with_memory(quantity).store_memory == size
+
+
+@pytest.mark.parametrize("quantity", ["4GB", "4g", "-1Gi", "much"])
+def test_a_quantity_that_kubernetes_refuses_is_refused(quantity):
+    with pytest.raises(UsageError, match=r"spec\.tikv\.limits\.memory"):
+        manifest_with_memory(quantity)
 
 
 FAR_STORE = (FILES / "far-store.yaml").read_text()
