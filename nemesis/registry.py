@@ -9,7 +9,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
+from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, SET_FAILPOINTS, WHY_UNLISTED, Capability, Node
+from quorumquake.cluster.api.inside_stores import DAMAGE_FILES
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.harness.config.fault_choice import MINUS
 from quorumquake.harness.config.option_types import NONE
@@ -34,6 +35,7 @@ CONNECTION_CUT: Final = "connection-cut"
 FAILPOINTS: Final = "failpoints"
 RAFT: Final = "raft"
 CHURN: Final = "churn"
+_ENDING: Final = frozenset({"kill", "stop", "cut_power", "step_monotonic", DAMAGE_FILES, SET_FAILPOINTS})
 
 Capabilities = Mapping[str, Capability]  # of a cluster, see ``Cluster.capabilities``
 
@@ -282,6 +284,12 @@ def takes_stores_away(names: Iterable[str]) -> bool:
     """Return whether a fault of these nemeses can keep a store from serving."""
     faults = (fault for name in names for fault in NEMESES[name].faults)
     return any(fault.recovery_ms and not kind_row(fault.kind).spares_servers for fault in faults)
+
+
+def restarts_servers(names: Iterable[str]) -> bool:
+    """Return whether a fault of these nemeses ends a server, or can make it end itself."""
+    faults = [fault for name in names for fault in NEMESES[name].faults]
+    return any(_ENDING.intersection(fault.needs) or kind_row(fault.kind).excuses for fault in faults)
 
 
 def changes_clocks(names: Iterable[str]) -> bool:

@@ -91,7 +91,8 @@ class DockerOptions:
         None,
         choice("auto", "keep", "drop"),
         "Whether the stores load their debug information: it adds line numbers to backtraces, and takes about 2 GB "
-        "in each store of a published image. [default: auto, which drops it if memory is short]",
+        "in each store of a published image. [default: auto, which drops it if faults restart stores or "
+        "memory is short]",
         off=None,
     )
 

@@ -44,6 +44,7 @@ from quorumquake.nemesis.registry import (
     NEMESES,
     SETS,
     changes_clocks,
+    restarts_servers,
     takes_stores_away,
 )
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
@@ -175,6 +176,8 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         if Setup.BACKUP_FOLDER in of_checks:
             cluster.backups.enable(shares_machine=cluster.shares_machine)
         cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
+        has_own_steps = options.drill or options.rows or options.lab or options.upgrade_to
+        cluster.memory.restarts = bool(has_own_steps) or restarts_servers(options.nemesis)
         if options.preload:
             settings, replicas = cluster.setup.settings_of_stores(), min(replicas_of(servers), servers.kv)
             cluster.memory.preloaded = cluster.preloader.plan(Preload.of(options.preload), settings, replicas)

@@ -65,11 +65,14 @@ class MemoryPlan:
     Attributes:
         joining: how many stores will join during the run.
         preloaded: see ``MemoryNeed``.
+        restarts: whether faults may restart the stores. At each start, a store inflates its debug information on one
+            core, and a panic waits for that before it is logged. A kill meanwhile would hide the panic.
     """
 
     def __init__(self, engine: Engine, cluster: str, program: str, wish: str | None, *, shares_machine: bool) -> None:
         self.joining = 0
         self.preloaded = 0
+        self.restarts = True
         self._engine = engine
         self._cluster = cluster
         self._program = program
@@ -121,6 +124,8 @@ class MemoryPlan:
             return ""
         if self._wish == "drop":
             return "as --debug-info drop asks"
+        if self.restarts:
+            return "because loading it after each restart can hide a panic"
         room = self._free.at_least()
         if (own := current_slot().memory) and (room is None or own < room.free):  # the other jobs may not have begun
             room = Room(own, own, "for this job")

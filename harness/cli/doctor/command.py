@@ -47,7 +47,6 @@ _REQUIRED: Final = (  # click and msgspec are imported by now
 _DEEP_STORES: Final = 4
 _ENOUGH_DISK: Final = 200_000_000  # bytes
 _ENOUGH_FOR_DOCKER: Final = 2_000_000_000
-_PUBLISHED_DEBUG_INFO: Final = 1_900_000_000  # in each store of pingcap/tikv:v8.5.8, by a public measurement
 _MECHANISM_PREFIX: Final = "fault: "  # marks the diagnosis of a way to inject faults, which only JSON shows
 _POSSIBLE: Final = "can be injected into a cluster in Docker"
 
@@ -228,9 +227,10 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
         size = debug_images.inflated_size(engine, image, PROGRAMS["tikv"])
         source = f"the debug information of {image}"
     except EnvironmentFailure:
-        size = _PUBLISHED_DEBUG_INFO if typed.get("kv-image") in (None, SERVERS["kv-image"].default) else 0
+        is_published = typed.get("kv-image") in (None, SERVERS["kv-image"].default)
+        size = memory_plan.PUBLISHED_DEBUG_INFO if is_published else 0
         source = "the usual debug information of a published image"
-        unknown = f", and more if {image} has debug information; it is not here, or cannot be read"
+        unknown = f", and more with --debug-info keep if {image} has any; it is not here, or cannot be read"
     least = memory_plan.MemoryNeed(SERVERS["pd"].default, 0).with_more_stores(_DEEP_STORES)
     text = f"{amount(room.free)} free {room.where}; " if room else ""
     text += f"the {least.nodes} nodes of a deep run"
@@ -238,8 +238,7 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
         text += f" need {amount(least.total)}{unknown}"
     else:
         most = least._replace(debug_info=size)
-        choice = "keep" if most.fits_well(room) else "drop"
-        text += f" need {amount(least.total)}, or {amount(most.total)} with {source}, which a run will {choice}"
+        text += f" need {amount(least.total)}, or {amount(most.total)} with {source}, which --debug-info keep loads"
     if room and room.free < least.total:
         return Diagnosis(subject, "missing", f"{text}; free some memory, or choose fewer nodes with --pd and --kv")
     return Diagnosis(subject, "ok", text)

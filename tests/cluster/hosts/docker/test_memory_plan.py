@@ -1,6 +1,7 @@
 """When stores drop their debug information, when a cluster is refused, and when an exit is blamed on memory."""
 
 import asyncio
+import dataclasses
 from functools import partial
 from types import SimpleNamespace
 
@@ -18,6 +19,8 @@ from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
+from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.memory import CGROUP, GB, MACHINE, MB, Memory, Room
 
 SIZES = {"published": 1900 * MB, "own": 0}
@@ -32,11 +35,11 @@ def plan_with(monkeypatch):
             raise EnvironmentFailure("it cannot be read")
         return SIZES[image]
 
-    def prepare(free, harness=100, *, image="published", later=(), wish=None, joining=0):
+    def prepare(free, harness=100, *, image="published", later=(), wish=None, joining=0, restarts=False):
         monkeypatch.setattr(free_memory.FreeMemory, "at_most", lambda _: Room(free * GB, 0, MACHINE))
         monkeypatch.setattr(free_memory.FreeMemory, "of_harness", lambda _: Room(min(free, harness) * GB, 0, CGROUP))
         plan = memory_plan.MemoryPlan(None, "test", "/tikv-server", wish, shares_machine=True)
-        plan.joining = joining
+        plan.joining, plan.restarts = joining, restarts
         asyncio.run(plan.prepare(7, [image] * 4, later, ignore_step))
         return [plan.image_to_run(each) for each in (image, *later)]
 
@@ -53,6 +56,9 @@ def plan_with(monkeypatch):
         ({"free": 12}, ["derived published"], "12 GB"),  # the stores fit, but not one more and the harness
         ({"free": 24, "harness": 4}, ["derived published"], "cgroup"),
         ({"free": 24}, ["published"], ""),
+        ({"free": 24, "restarts": True}, ["derived published"], "restart"),
+        ({"free": 24, "restarts": True, "wish": "keep"}, ["published"], ""),
+        ({"free": 24, "restarts": True, "image": "own"}, ["own"], ""),
         ({"free": 24, "wish": "drop"}, ["derived published"], "--debug-info drop"),
         ({"free": 10, "wish": "keep"}, ["published"], ""),
         ({"free": 24, "harness": 4, "wish": "keep"}, ["published"], "warning"),
@@ -62,7 +68,7 @@ def plan_with(monkeypatch):
         ({"free": 4, "image": "script", "wish": "drop"}, ["script"], "warning"),
     ],
 )
-def test_stores_drop_their_debug_information_if_memory_is_short(plan_with, capsys, given, images, said):
+def test_stores_drop_their_debug_information_if_they_restart_or_memory_is_short(plan_with, capsys, given, images, said):
     assert plan_with(**given) == images
     lines = capsys.readouterr().err.splitlines()
     assert [said in line for line in lines] == [True] * bool(said)
@@ -80,6 +86,24 @@ def test_stores_drop_their_debug_information_if_memory_is_short(plan_with, capsy
 def test_nodes_that_do_not_fit_are_refused(plan_with, given, words):
     with pytest.raises(EnvironmentFailure, match=words):
         plan_with(**given)
+
+
+@pytest.mark.usefixtures("assumed_engine")
+@pytest.mark.parametrize(
+    ("options", "restarts"),
+    [
+        ({}, False),
+        ({"nemesis": ("partition", "pause", "clock", "network", "pd", "schedule")}, False),
+        *(({"nemesis": (name,)}, True) for name in ("kill", "stop", "membership", "failpoints", "raft", "outage")),
+        *(({"nemesis": (name,)}, True) for name in ("power-loss", "disk-full", "damage", "stale-lease", "zone-loss")),
+        ({"upgrade_to": "v8.5.8"}, True),
+        ({"drill": ("store-dies",)}, True),
+        ({"lab": True}, True),
+    ],
+)
+def test_a_run_knows_whether_its_stores_restart(options, restarts):
+    spec = make_spec("bank", cluster="docker", nemesis="none", version="v8.5.4")
+    assert make_cluster(dataclasses.replace(spec, **options)).memory.restarts == restarts
 
 
 def test_without_a_derived_image_the_original_runs_if_it_fits(plan_with, monkeypatch, capsys):
