@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Listed, carry_out
+from quorumquake.harness.campaigns.missing_faults import announce_skipped_faults
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
@@ -133,6 +134,7 @@ def run_many(
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
     for note in plan.notes:
         say(note)
+    announce_skipped_faults([plan])
     announce_notes([plan.cluster], [spec])
     if seeded:
         specs = {f"{spec.workload}, seed {seeded_spec.seed}": seeded_spec for seeded_spec in seeded}

@@ -1,11 +1,11 @@
 """What a command prints before, during and after one run."""
 
-from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
 
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes
+from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults
 from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.cli.run_checks import run_output
 from quorumquake.harness.config.command_options import (
@@ -22,13 +22,14 @@ from quorumquake.harness.run.stored import features_of
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.first_screen import some_of
 from quorumquake.reports.terminal.progress import LiveLine
-from quorumquake.reports.words.verdicts import left_out_words, planned_faults, tested_cluster
+from quorumquake.reports.words.verdicts import planned_faults, tested_cluster
 from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
 
 
 def print_plan(plan: Plan, command: str, output_format: str | None, save_scenario: Path | None) -> None:
     """Print the fault schedule of a dry run below the ``command`` that would run it, and save its scenario if asked."""
-    _announce_skipped_faults(plan)
+    announce_skipped_faults([plan])
+    announce_left_out(plan)
     _announce_settings(plan)
     forecast_memory(plan.spec)
     if save_scenario:
@@ -36,19 +37,6 @@ def print_plan(plan: Plan, command: str, output_format: str | None, save_scenari
     show(
         as_json(plan.schedule) if output_format == "json" else f"# {command}\n{plan.schedule.describe() or 'no faults'}"
     )
-
-
-def _skipped_faults(plan: Plan) -> Mapping[str, str]:
-    """Return the faults that a run would draw, but that its real cluster lacks, each with the reason."""
-    return plan.selection.skipped if not plan.spec.simulated and plan.spec.faults is None else {}
-
-
-def _announce_skipped_faults(plan: Plan) -> None:
-    """Print the faults that the run leaves out, because a real cluster lacks them or the time limit is too short."""
-    if _skipped_faults(plan):
-        say(f"faults that are not available here: {plan.selection.describe_skipped()}")
-    if plan.spec.left_out:
-        say(left_out_words(plan.spec.left_out))
 
 
 def _announce_settings(plan: Plan) -> None:
@@ -85,7 +73,8 @@ def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
     if kubernetes := facilities_of(plan.cluster).kubernetes:
         say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
-    _announce_skipped_faults(plan)
+    announce_skipped_faults([plan])
+    announce_left_out(plan)
     _announce_settings(plan)
     forecast_memory(spec)
     if judges_only_timestamps(plan.workload):
@@ -96,7 +85,7 @@ def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
     if finished.failure:
         say(finished.failure)
     modes = unused_modes(spec) if traits_of(plan.workload).has_transactions else ""
-    untested = [some_of(list(_skipped_faults(plan)), after=": not available here"), modes]
+    untested = [some_of(list(plan.skipped_faults), after=": not available here"), modes]
     text = run_output(finished.results, finished.history, output, finished.folder, spec=spec, untested=untested)
     show(text.rstrip("\n"))
     if modes and finished.results.valid is True and (output.details or output.format == "json"):

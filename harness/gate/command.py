@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns.batch import (
     slots_for,
     tested_words,
 )
+from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
@@ -82,6 +83,7 @@ def run_gate(
         if "jobs" in typed and planned.drills:
             say("drills run one at a time, because they measure time")
         announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
+        announce_skipped_faults(plans)
         if dry_run:
             return _show_plans(_rounds(planned.of_seeds, planned.drills), output.format)
     tested = tested_words([plan.spec for plan in plans])
@@ -120,7 +122,10 @@ def _plan(gate: GateFile, typed: Mapping[str, Any], shared: Mapping[str, Any]) -
 
 def _show_plans(rounds: Sequence[dict[str, RunSpec]], output_format: str) -> ExitCode:
     """Print the fault schedule of each run."""
-    schedules = {name: plan_run(spec).schedule for specs in rounds for name, spec in specs.items()}
+    plans = {name: plan_run(spec) for specs in rounds for name, spec in specs.items()}
+    for name, plan in plans.items():
+        announce_left_out(plan, name)
+    schedules = {name: plan.schedule for name, plan in plans.items()}
     if output_format == "json":
         show(as_json([{"name": name, "schedule": schedule} for name, schedule in schedules.items()]))
     else:

@@ -88,6 +88,11 @@ class Plan(msgspec.Struct):
     notes: tuple[str, ...] = ()
     needs_report: Callable[[Results, History], bool] | None = None
 
+    @property
+    def skipped_faults(self) -> Mapping[str, str]:
+        """The faults that the run would draw, but that its real cluster lacks, each with the reason."""
+        return self.selection.skipped if not self.spec.simulated and self.spec.faults is None else {}
+
 
 def plan_run(spec: RunSpec) -> Plan:
     """Make the cluster and the workload, and draw the fault schedule.

@@ -15,6 +15,7 @@ from quorumquake.cluster.tikv.setup.versions import version_of_tikv
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.coverage import find_changed_code
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.explore.rounds.catalogue import SORTS, reserved_nemeses
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
@@ -57,9 +58,7 @@ def preview_engine(sample: RoundOrder) -> EngineSurvey:
     with without_engine(notes.append):
         spec = round_spec(sample)
         notes += notes_of([plan_run(spec).cluster])
-        if wanted := sample.given.get("nemesis"):
-            offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
-            select(wanted, offer.capabilities, offer.nodes)  # raises if a nemesis is not available
+        notes += _possible_nemeses(sample, spec)[1]
     engine_id = ""
     with suppress(EnvironmentFailure), closing(Engine()) as engine:
         engine_id = engine.info.get("ID", "")
@@ -86,6 +85,19 @@ def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:
     if isinstance(plan.cluster, DockerCluster):
         plan.cluster.setup.version = version
     notes = list(notes_of([plan.cluster]))
+    nemeses, lacking = _possible_nemeses(sample, spec)
+    notes += lacking
+    notes += describe_ruled_out(sample.given, {sort.name: sort.ruled_out_by for sort in SORTS})
+    offers = {sort.name: sort.offer(msgspec.structs.replace(sample, version=version), plan, nemeses) for sort in SORTS}
+    notes += [note for sort_offer in offers.values() for note in sort_offer.notes]
+    themes = {name: sort_offer.themes for name, sort_offer in offers.items() if sort_offer.themes}
+    changed_code = diff and find_changed_code(diff, f"{spec.docker.kv_image}:{spec.docker.version}")
+    return EngineSurvey(engine_id, nemeses, tuple(notes), themes, version, changed_code)
+
+
+def _possible_nemeses(sample: RoundOrder, spec: RunSpec) -> tuple[tuple[str, ...], list[str]]:
+    """Return the wanted nemeses that work on this machine, and a sentence for each other one."""
+    assert spec.docker is not None
     of_labels = (ZoneLoss.kind,) if spec.docker.topology else ()
     of_backups = (StorageFault.kind,) if spec.backups else ()
     wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *of_backups, *reserved_nemeses()))
@@ -93,17 +105,10 @@ def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:
     replicas = replicas_of(spec.docker)
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # raises if a nemesis is not available
-        nemeses = expand(wanted, offer.capabilities, offer.nodes, replicas)
-    else:
-        reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes, replicas) for name in wanted}
-        nemeses = tuple(name for name in wanted if not reasons[name])
-        notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
-    notes += describe_ruled_out(sample.given, {sort.name: sort.ruled_out_by for sort in SORTS})
-    offers = {sort.name: sort.offer(msgspec.structs.replace(sample, version=version), plan, nemeses) for sort in SORTS}
-    notes += [note for sort_offer in offers.values() for note in sort_offer.notes]
-    themes = {name: sort_offer.themes for name, sort_offer in offers.items() if sort_offer.themes}
-    changed_code = diff and find_changed_code(diff, f"{spec.docker.kv_image}:{spec.docker.version}")
-    return EngineSurvey(engine_id, nemeses, tuple(notes), themes, version, changed_code)
+        return expand(wanted, offer.capabilities, offer.nodes, replicas), []
+    reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes, replicas) for name in wanted}
+    notes = [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
+    return tuple(name for name in wanted if not reasons[name]), notes
 
 
 async def _ask_version(engine: Engine, servers: DockerOptions) -> str:
