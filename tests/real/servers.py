@@ -130,7 +130,7 @@ def disks(servers):
 
 
 def clocks(servers):
-    return local_engine(servers) or ("" if is_privileged() and platform.machine() == "x86_64" else "needs root, x86-64")
+    return local_engine(servers) or ("" if platform.machine() == "x86_64" else "needs x86-64")
 
 
 def go(_servers):

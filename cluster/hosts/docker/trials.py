@@ -38,7 +38,7 @@ def network_trial(engine: Engine | None, *, is_local: bool) -> TryCommands | Non
 def tracer_for(engine: Engine, container_of: Callable[[str], str] = str) -> Tracer:
     """Return the tracer for the servers of a local engine; ``container_of`` returns the container of a node's server.
 
-    Root traces them itself, because a helper needs about a second to start, and each restart of a server ends it.
+    Root traces them itself, which is faster: after each restart of a server, a new helper must start.
     """
     if has_capabilities(CAP_SYS_PTRACE):
         return Tracer()
