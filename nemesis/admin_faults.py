@@ -1,6 +1,7 @@
 """Faults that operators and PD's schedulers cause: moved leaders and replicas, and changed regions."""
 
 import asyncio
+import functools
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
@@ -61,12 +62,17 @@ class _RegionFault(InstantFault):
         return max(super().timeout_s(topology), ATTEMPTS * self.attempt_s)
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
-        """Request the change for the region of the drawn key; after a failure, try the regions of the next keys.
+        """Request the change for the region of the key; after a failure, a drawn fault tries those of the next keys.
 
         Return the leader that was asked last, as the only target, and the evidence.
         """
-        keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
-        return await _first_success(situation, keys, getattr(situation.faults, self.needs[0]), self.attempt_s)
+        return await _first_success(
+            situation, situation.keys_from(plan["key"]), self.request(situation), self.attempt_s
+        )
+
+    def request(self, situation: Situation) -> Callable[[bytes], Awaitable[Evidence]]:
+        """Return the function that changes the region of a key."""
+        return getattr(situation.faults, self.needs[0])
 
 
 class LeaderTransfer(_RegionFault):
@@ -97,6 +103,11 @@ class Merge(_RegionFault):
     needs = ("merge_region",)
     calm_ms = 200
     attempt_s = MOVE_S  # PD first moves the replicas of both regions to the same stores
+
+    def request(self, situation: Situation) -> Callable[[bytes], Awaitable[Evidence]]:
+        """Return the function that merges the region of a key, and for a written fault no other one."""
+        merge = situation.faults.merge_region
+        return merge if situation.takes_substitutes else functools.partial(merge, only=True)
 
 
 class Split(_RegionFault):
@@ -136,7 +147,8 @@ class Split(_RegionFault):
                 situation.boundaries.add(possible[key])
             return evidence
 
-        return await _first_success(situation, list(possible), split, self.attempt_s)
+        keys = list(possible)[: None if situation.takes_substitutes else 1]
+        return await _first_success(situation, keys, split, self.attempt_s)
 
 
 async def _first_success(
@@ -166,7 +178,7 @@ async def _first_success(
         if tried[leader].verified or len(tried) == ATTEMPTS:
             return [leader], tried[leader]
     if not tried:
-        raise NotApplicable("no region has a leader just now")
+        raise NotApplicable(f"{'no region has a' if keys[1:] else 'its region has no'} leader just now")
     leader, evidence = next(reversed(tried.items()))
     return [leader], evidence
 

@@ -103,7 +103,7 @@ class _Aimed(InstantFault):
         requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")
-        keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
+        keys = situation.keys_from(plan["key"])
         aims = cast("Aims", situation.faults)
         wants_spare = plan["change"] == "snapshot" and situation.topology.has_spare_store
         async for key, place in _places(aims, keys[:: max(1, len(keys) // SAMPLED_KEYS)], wants_spare=wants_spare):

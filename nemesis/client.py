@@ -423,7 +423,7 @@ class NemesisClient:
             restart=functools.partial(self._restart, active),
             down=self._active.down(),
             isolated=[node for fault in self.in_force()[::-1] for node in fault.isolated(self._topology.stores)],
-            takes_substitutes=self._schedule.drill is None,
+            takes_substitutes=not (self._schedule.drill or self._schedule.is_written),
             forbidden=forbidden_nodes(active.kind, self._hosts),
             steps=self._steps,
             boundaries=self._boundaries,

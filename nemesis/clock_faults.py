@@ -58,6 +58,10 @@ class ClockSkew(LastingFault):
         targets = {"on": "isolated", "nodes": partition["nodes"], "key": partition["key"]}
         return {**targets, "offsets_ms": [-stream.choice(BEYOND_LEASE_MS)], "beside": "partition"}
 
+    def why_idle(self, plan: FaultParams, topology: Topology) -> str:  # noqa: ARG002
+        """Return a reason if all clocks stay right."""
+        return "" if any(plan["offsets_ms"]) else "give offsets_ms another value than 0"
+
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the target nodes, and effects that skew their wall clocks by the plan's offsets."""
         period = plan.get("period_ms", 0) * MILLISECOND
@@ -105,6 +109,10 @@ class ClockDrift(LastingFault):
         targets = super().draw(stream, topology)
         rates = [stream.choice(RATES_PPM) * stream.choice((1, -1)) for _ in targets["nodes"]]
         return {**targets, "ppm": rates}
+
+    def why_idle(self, plan: FaultParams, topology: Topology) -> str:  # noqa: ARG002
+        """Return a reason if all clocks keep their rate."""
+        return "" if any(plan["ppm"]) else "give ppm another value than 0"
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the target nodes, and effects that make their clocks drift at the plan's rates."""

@@ -115,6 +115,7 @@ class Fault(ABC):
         calm_ms: how long the simulated cluster takes to carry it out while all servers are well. 0: the fault does not
             need leaders, so it is possible at any time.
         parameters: what its plans hold besides the targets, in the order of ``draw``.
+        takes_sides: whether a scenario may name its links by ``to`` and ``direction``; see ``nemesis.sides``.
     """
 
     kind: ClassVar[str]
@@ -136,6 +137,7 @@ class Fault(ABC):
     recovery_ms: ClassVar[tuple[int, ...]] = ()
     calm_ms: ClassVar[int] = 0
     parameters: ClassVar[tuple[Parameter, ...]] = ()
+    takes_sides: ClassVar[bool] = False
 
     def __init_subclass__(cls, **arguments: Any) -> None:
         """Apply the row of a subclass's kind."""
@@ -150,6 +152,14 @@ class Fault(ABC):
         if all(of_aims := [why_no_target(aim, topology) for aim, _ in self.aims_at]):
             reasons += of_aims
         return next(filter(None, reasons), "")
+
+    def target_roles(self, topology: Topology) -> list[str]:
+        """Return the roles of the nodes that a scenario may name in ``on``; none if the fault takes no ``on``."""
+        return list(topology.roles) if self.aims_at or self.takes_sides else []
+
+    def why_idle(self, plan: FaultParams, topology: Topology) -> str:  # noqa: ARG002
+        """Return why a completed plan would change nothing, and what it needs; empty if it has an effect."""
+        return ""
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the parameters of one fault. By default these are only its targets, chosen by ``aims_at``."""
@@ -199,7 +209,13 @@ class Fault(ABC):
 
 
 class LastingFault(Fault):
-    """A fault with a start and a stop."""
+    """A fault with a start and a stop.
+
+    Attributes:
+        immune: the states of a process in which the fault changes nothing until they end.
+    """
+
+    immune: ClassVar[tuple[str, ...]] = ()
 
     def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
         """Draw a short, middle or long duration for the fault, by the shares of ``duration_percentages``."""

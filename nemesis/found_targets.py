@@ -91,13 +91,15 @@ def find_clock_targets(plan: FaultParams, situation: Situation) -> list[str]:
 
 
 def find_available_targets(plan: FaultParams, situation: Situation, unavailable: Collection[str]) -> list[str]:
-    """Resolve the targets to nodes that are not ``unavailable``; take another node if none of them is left.
+    """Resolve the targets to nodes that are not ``unavailable``. A drawn fault omits these, or takes another node.
 
     Raises:
-        NotApplicable: all nodes are unavailable.
+        NotApplicable: a target of a written fault is unavailable, or all nodes are.
     """
     targets = find_targets(plan, situation)
     topology = situation.topology
+    if not situation.takes_substitutes and (node := next((node for node in targets if node in unavailable), None)):
+        raise NotApplicable(f"{node} is {situation.down.get(node, 'out of its reach')}")
     if available := [node for node in targets if node not in unavailable]:
         return available
     peers = topology.peers(targets[0])

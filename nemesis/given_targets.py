@@ -27,8 +27,8 @@ from quorumquake.nemesis.targets import (
 def complete_targets(given: Mapping[str, Any], topology: Topology, *, clients: bool = False) -> FaultParams:
     """Make the targets of a plan from what a scenario says. ``clients`` allows the clients among them.
 
-    If ``on`` is a single role, ``nodes`` is the fallback for when no node has that role. It may be missing, or name
-    the nodes of a larger cluster.
+    If ``on`` is a single role, ``nodes`` has the substitute of a drawn fault. It may be missing, or name the nodes of
+    a larger cluster.
 
     Raises:
         UsageError: there is no such target or key.
@@ -50,7 +50,7 @@ def _fallback(named: Any, on: str, usual: list[str], topology: Topology) -> list
         raise UsageError(f'nodes must be a list of nodes, such as ["{usual[0]}"]')
     nodes = [node for node in named if node in topology.servers] or usual
     if len(usual) == 1 < len(nodes):
-        raise UsageError(f"nodes must be a single node if on is {on}: it is the target if no node has this role")
+        raise UsageError(f"nodes must be a single node if on is {on}: omit it, or list all targets in on")
     return nodes
 
 

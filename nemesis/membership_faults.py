@@ -12,6 +12,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import NodeEffect, Stage
 from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault, Parameter
+from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.given_targets import complete_targets
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
@@ -52,6 +53,10 @@ class RollingRestart(InstantFault):
             raise UsageError("move_leaders needs a cluster with PD, which moves the leaders")
         return plan
 
+    def target_roles(self, topology: Topology) -> list[str]:
+        """Return all roles."""
+        return list(topology.roles)
+
     def exclusive_ms(self, topology: Topology) -> int:
         """Return the usual time for restarting all nodes, in which the schedule plans no other fault."""
         return NODE_MS * len(topology.servers)
@@ -67,23 +72,26 @@ class RollingRestart(InstantFault):
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Restart the plan's nodes one by one; return the restarted nodes and the evidence.
 
-        Skip nodes that another fault holds down. Stop when one more would not be up by the end of the phase.
+        A drawn fault skips nodes that are down, and stops when one more would not be up by the end of the phase. A
+        written one needs all its nodes, and is not verified if the phase ends before the turn of one.
         """
-        nodes = [node for node in plan["nodes"] if node not in situation.down]
-        if not nodes:
+        is_drawn = situation.takes_substitutes
+        if is_drawn and situation.down.keys() >= set(plan["nodes"]):
             raise NotApplicable("every node is down already")
+        nodes = find_available_targets(plan, situation, situation.down)
         clock = asyncio.get_running_loop()
         slowest_s: dict[tuple[str, ...], float] = {}  # of the nodes restarted so far, for each role
         restarted: dict[str, Evidence] = {}
         for node in nodes:
             began = clock.time()
             peers = situation.topology.peers(node)
-            if restarted and began + slowest_s.get(peers, self.real_ms / 1000) > situation.ends_at:
+            if restarted and began + is_drawn * slowest_s.get(peers, self.real_ms / 1000) > situation.ends_at:
                 break
             restarted[node] = await _restart(situation, node, moves_leaders=plan.get("move_leaders", False))
             slowest_s[peers] = max(slowest_s.get(peers, 0.0), clock.time() - began)
         measured = {node: evidence.measured for node, evidence in restarted.items()}
-        return list(restarted), Evidence(all(each.verified for each in restarted.values()), measured)
+        is_whole = is_drawn or len(restarted) == len(nodes)
+        return list(restarted), Evidence(is_whole and all(each.verified for each in restarted.values()), measured)
 
 
 class Evicted(NodeEffect, frozen=True):

@@ -58,6 +58,7 @@ class Partition(LastingFault):
     needs = ("partition",)
     recovery_ms = (1_000, 2_000, 4_000, 8_000)
     parameters = (Parameter("again", whole_number(1)),)  # counts the repetitions of an unstable link
+    takes_sides = True
 
     def why_impossible(self, topology: Topology) -> str:
         """Return a reason if the cluster has fewer than two nodes, and so no link to cut; otherwise empty."""
@@ -147,6 +148,7 @@ class _Degrading(LastingFault):
     """Degrades the whole network of its targets, or only the links between two sides."""
 
     needs = ("degrade",)
+    takes_sides = True
     aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
@@ -156,10 +158,14 @@ class _Degrading(LastingFault):
         plan = self.with_parameters(given, replace(topology, aspects=ASPECTS), complete_sides(given, topology))
         if plan.get("duplicate_ppm") or plan.get("reorder_ppm"):
             raise UsageError("duplicate_ppm and reorder_ppm act on whole nodes: omit them, or to and direction")
-        if _degradation(plan) == Degradation():
-            raise UsageError("it changes no link: give one of loss_ppm, delay_ms and kbit")
         whole_number(0, LONGEST_DELAY_MS).read(plan["delay_ms"], "delay_ms of single links")
         return plan
+
+    def why_idle(self, plan: FaultParams, topology: Topology) -> str:  # noqa: ARG002
+        """Return a reason if all links stay sound. Only late messages can be overtaken."""
+        if replace(_degradation(plan), reorder_ppm=0) != Degradation():
+            return ""
+        return "reorder_ppm needs delay_ms" if plan.get("reorder_ppm") else "give loss_ppm, delay_ms or kbit"
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the target nodes, and the effects that degrade their network or their links as the plan says."""
@@ -276,6 +282,11 @@ class ZoneLoss(LastingFault):
         return super().complete(
             {**given, "zone": choice(*names, _LARGEST).read(given.get("zone", names[-1]), "zone")}, topology
         )
+
+    def why_idle(self, plan: FaultParams, topology: Topology) -> str:
+        """Return a reason if a cut would leave no server on the other side."""
+        is_alone = all(len(nodes) == len(topology.servers) for nodes in topology.zones.values())
+        return 'all servers are in this zone, so write how = "dead"' if is_alone and plan["how"] == "cut" else ""
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
         """Return the percentages of short, middle and long zone losses: mostly long, to allow for elections."""

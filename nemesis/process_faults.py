@@ -17,24 +17,23 @@ class _ProcessFault(LastingFault):
     Attributes:
         single: the percentages of short, middle and long faults of one server.
         several: these percentages for several servers. Nothing runs without a majority, so such faults are shorter.
-        immune: the states of a process in which the fault cannot hit it.
     """
 
     single: ClassVar[tuple[int, int, int]]
     several: ClassVar[tuple[int, int, int]] = (50, 50, 0)
-    immune: ClassVar[tuple[str, ...]] = ("dead", "paused")
+    immune = ("dead", "paused")
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
         """Return the shares of short, middle and long faults: ``single`` for one target, otherwise ``several``."""
         return self.single if plan["on"] in AT_ONE_NODE else self.several
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return the target nodes and the effect on each one's process, except nodes that the fault cannot affect.
+        """Return the target nodes and the effect on each one's process.
 
-        ``immune`` lists the process states of such nodes, for example ``dead``.
+        A drawn fault avoids nodes that are ``immune``. A written one keeps them down after the other fault has ended.
         """
         immune = [node for node, state in situation.down.items() if state in self.immune]
-        targets = find_available_targets(plan, situation, immune)
+        targets = find_available_targets(plan, situation, immune if situation.takes_substitutes else ())
         return Injection(targets, [self.effect(node) for node in targets])
 
     @abstractmethod

@@ -80,11 +80,10 @@ def read_faults(
         if len(faults) - number > _MOST_REPETITIONS:
             raise UsageError(f"{place}: fault {number}: the file has more than {_MOST_REPETITIONS} repetitions")
     ordered = in_order(faults)
+    followers = {fault.order.after: fault for fault in reversed(ordered) if fault.order and fault.order.after}
     for fault in [fault for fault in ordered if fault.duration == _ENDLESS]:
         assert limit_ns is not None
-        if follower := next(
-            (other for other in ordered if other.order and other.order.after == fault.name != ""), None
-        ):
+        if follower := followers.get(fault.name):
             raise follower.refusal(f"it cannot follow the end of {fault.name!r}, which has no `for`")
         ordered[fault.id - 1] = replace(fault, duration=limit_ns - fault.start)
     return tuple(ordered)
@@ -97,8 +96,9 @@ def _read_step(number: int, plan: WrittenPlan, *, has_end: bool) -> list[Planned
     if not isinstance(kind, str) or kind not in FAULTS:
         raise unknown_name("kind", str(kind), FAULTS)
     start = MOMENT.read(plan.pop("at", 0), "at")
-    order = _read_order(number, start, plan) if plan.keys() & ORDER_KEYS else None
-    rounds = _ROUNDS.read(plan.pop("repeat", 1), "repeat")
+    rounds = _ROUNDS.read(plan.get("repeat", 1), "repeat")
+    order = _read_order(number, start, plan) if rounds > 1 or plan.keys() & ORDER_KEYS - {"repeat"} else None
+    plan.pop("repeat", None)
     is_endless = "for" not in plan and isinstance(FAULTS[kind], LastingFault)
     duration = _ENDLESS if is_endless else MOMENT.read(plan.pop("for", 0), "for")
     if is_endless and (not has_end or rounds > 1):

@@ -1,7 +1,6 @@
 """Finds the values of a scenario's faults that a run limits, replaces or ignores, and words a note for each."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final
 
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.text import listed
@@ -10,8 +9,6 @@ from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.nemesis.admin_faults import Split
 from quorumquake.nemesis.clock_faults import PD_AHEAD_MS
 from quorumquake.nemesis.failpoint_faults import POSTPONING, SLEEP_MS
-from quorumquake.nemesis.membership_faults import RollingRestart
-from quorumquake.nemesis.network_faults import Degrade
 from quorumquake.nemesis.outage_schedule import calm_ns
 from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.raft_triggers import Triggered
@@ -20,9 +17,7 @@ from quorumquake.nemesis.schedule import Schedule, fixed_times_of
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.steps import longest_ns
-from quorumquake.nemesis.targets import AT_REGION, FaultParams
-
-_NETWORK: Final = tuple(each.name for each in Degrade.parameters)
+from quorumquake.nemesis.targets import AT_REGION, FaultParams, usual_nodes
 
 
 def scenario_notes(
@@ -46,7 +41,8 @@ def scenario_notes(
     """
     notes = []
     for given, fault in zip(Schedule.of(written, schedule.limit_ns).faults, schedule.faults, strict=True):
-        found = [*_on_targets(given.plan, fault, topology), *_on_parameters(given.plan, fault, topology)]
+        found = [*_on_targets(given.plan, fault, topology, is_written=schedule.is_written)]
+        found += _on_parameters(given.plan, fault, topology)
         if is_written(fault) and fault.kind in OUTAGE_KINDS:
             found += _on_outage(fault, schedule, topology)
         elif is_written(fault):
@@ -84,7 +80,7 @@ def _on_earlier_faults(fault: PlannedFault, schedule: Schedule, *, in_turn: bool
         yield f"it waits for the end of fault {other.id}, because faults on your own nodes never overlap"
 
 
-def _on_targets(given: FaultParams, fault: PlannedFault, topology: Topology) -> Iterator[str]:
+def _on_targets(given: FaultParams, fault: PlannedFault, topology: Topology, *, is_written: bool) -> Iterator[str]:
     plan = fault.plan
     if "on" not in plan:
         return
@@ -102,8 +98,8 @@ def _on_targets(given: FaultParams, fault: PlannedFault, topology: Topology) -> 
     role = {"pds": topology.pds, "stores": topology.stores}.get(on) or topology.roles.get(on)
     if role and not set(nodes) <= set(role):
         yield f"on is ignored, because nodes has servers of another role; {hit}"
-    if fault.kind == RollingRestart.kind and on in ("pd-leader", *AT_REGION):
-        yield f"a rolling restart does not look for a leader; {hit}"
+    if is_written and on in ("pd-leader", *AT_REGION) and nodes != usual_nodes(topology, on) and "nodes" in given:
+        yield f"nodes is ignored, because a written fault hits only {on}"
 
 
 def _on_parameters(given: FaultParams, fault: PlannedFault, topology: Topology) -> Iterator[str]:
@@ -119,8 +115,6 @@ def _on_parameters(given: FaultParams, fault: PlannedFault, topology: Topology) 
         yield f"for_ms is missing, so the fault lasts {plan['for_ms']} ms"
     if isinstance(kind, TriggeredHold) and plan["for_ms"]:
         yield "for_ms holds no message; hold_ms says how long they are held"
-    if isinstance(kind, Degrade) and not any(plan.get(name) for name in _NETWORK):
-        yield f"it changes nothing without one of {', '.join(_NETWORK)}"
     if plan.get("reorder_ppm") and not plan["delay_ms"]:
         yield "reorder_ppm is ignored without delay_ms"
     if plan.get("sleep_ms", SLEEP_MS[1]) != SLEEP_MS[1] and set(plan["points"]) <= set(POSTPONING):

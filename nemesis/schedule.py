@@ -6,6 +6,7 @@ kind do not depend on the other kinds.
 Real servers take long to recover, so a short run with ``--nemesis all`` leaves out some faults, and moves others.
 """
 
+import itertools
 import math
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
@@ -22,13 +23,16 @@ from quorumquake.nemesis.drill import DrillPlan
 from quorumquake.nemesis.fault import Fault, LastingFault
 from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
+from quorumquake.nemesis.scenario_faults import ORDER_KEYS
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
+from quorumquake.nemesis.sides import SIDE_KEYS, without_usual_direction
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.step_checks import complete_order, order_words, require_clear_names
+from quorumquake.nemesis.step_checks import complete_order, named_targets, order_words, require_clear_names
 from quorumquake.nemesis.steps import begun_before, in_order
 from quorumquake.nemesis.targets import FaultParams, describe_targets
 
 _OF_TARGETS: Final = ("on", "nodes", "key", "to", "to_nodes", "direction")  # a plan has words for these
+_HINTED_STEPS: Final = 10  # earlier ones that a message lists
 PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most faults
 
 # The usual time until clients succeed again after a leader has gone, without and with the settings of --deep.
@@ -62,6 +66,7 @@ class Schedule(msgspec.Struct, frozen=True):
 
     A rolling upgrade is no fault: the options of the run say when it happens. A drill replaces all else. A lab has no
     faults here, but the topology ``of_orders``, against which it checks those that the user orders.
+    If a schedule ``is_written`` by a person, each fault hits just what it names; a drawn one may take other targets.
     """
 
     faults: tuple[PlannedFault, ...]
@@ -69,6 +74,7 @@ class Schedule(msgspec.Struct, frozen=True):
     upgrade: UpgradePlan | None = None
     drill: DrillPlan | None = None
     of_orders: Topology | None = None
+    is_written: bool = False
 
     @staticmethod
     def of(faults: Iterable[PlannedFault], limit_ns: float) -> Schedule:
@@ -88,7 +94,7 @@ class Schedule(msgspec.Struct, frozen=True):
         """One line for each fault, for ``--dry-run``."""
         if self.drill:
             return self.drill.describe()
-        lines = [(fault.start, describe_fault(fault)) for fault in self.faults]
+        lines = [(fault.start, describe_fault(fault, drawn=not self.is_written)) for fault in self.faults]
         if plan := self.upgrade:
             what = f"the next node, from {plan.old} to {plan.new}"
             lines += [(start, f"{exact_seconds(start):>10}  {'':<13}  {UPGRADE:<15}  {what}") for start in plan.starts]
@@ -102,20 +108,22 @@ def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_
         UsageError: a fault is impossible on this cluster, or within this time.
     """
     schedule = Schedule.of(in_order(faults), limit_ns)
-    completed = []
+    completed = {}
     targets: dict[str, Sequence[str]] = {}  # the usual ones of each named step
     names = {fault.name for fault in schedule.faults} - {""}
     for fault, earlier in begun_before(schedule.faults):
-        known = msgspec.structs.replace(topology, steps={name: targets[name] for name in earlier if name in targets})
+        wanted = (*itertools.islice(reversed(earlier), _HINTED_STEPS), *named_targets(fault))
+        steps = {name: targets[name] for name in wanted if name in earlier and name in targets}
+        known = msgspec.structs.replace(topology, steps=steps)
         try:
             require_clear_names(fault, names, known)
             plan = WrittenPlan(_complete(fault, known, limit_ns), fault.place)
-            completed.append(msgspec.structs.replace(fault, plan=plan, order=complete_order(fault, known)))
+            completed[fault.id] = msgspec.structs.replace(fault, plan=plan, order=complete_order(fault, known))
         except UsageError as error:
             raise fault.refusal(error) from None
         if fault.name and plan.get("nodes"):
             targets[fault.name] = plan["nodes"]
-    return Schedule(tuple(completed), limit_ns)
+    return Schedule(tuple(completed[fault.id] for fault in schedule.faults), limit_ns)
 
 
 def _complete(fault: PlannedFault, topology: Topology, limit_ns: float) -> FaultParams:
@@ -130,11 +138,15 @@ def _complete(fault: PlannedFault, topology: Topology, limit_ns: float) -> Fault
         raise UsageError("it needs a duration" if fault.duration <= 0 else _why_no_duration(kind, fault.duration))
     if reason := kind.why_impossible(topology):
         raise UsageError(reason)
-    plan = kind.complete(fault.plan, topology)
+    plan = kind.complete(without_usual_direction(fault.plan) if kind.takes_sides else fault.plan, topology)
     known = {*plan, *(each.name for each in kind.parameters), *(("on", "nodes", "key") if "on" in plan else ())}
+    known |= {*SIDE_KEYS} if kind.takes_sides else set()
     for name in fault.plan:
         if name not in known:
-            raise unknown_name("parameter", name, {*known, "for"} if fault.duration else known)
+            of_steps = {"kind", "at", *ORDER_KEYS, *(["for"] if fault.duration else [])}
+            raise unknown_name("parameter", name, known | of_steps, likeness=0.6)  # target is no typo of repeat
+    if reason := kind.why_idle(plan, topology):
+        raise UsageError(f"it changes nothing: {reason}")
     return plan
 
 
@@ -146,8 +158,8 @@ def _why_no_duration(kind: Fault, duration_ns: int) -> str:
     return f"it takes its length from {name}: write `{name} = {duration_ns // MILLISECOND}` instead of `for`"
 
 
-def describe_fault(fault: PlannedFault) -> str:
-    """Return the line of a fault in a plan."""
+def describe_fault(fault: PlannedFault, *, drawn: bool = False) -> str:
+    """Return the line of a fault in a plan. That of a ``drawn`` one names the substitute for a leader."""
     duration = f"for {exact_seconds(fault.duration)}" if fault.duration else ""
     details = [f"{name} {_text(value)}" for name, value in fault.plan.items() if name not in _OF_TARGETS]
     if fault.kind in FAULTS and (links := FAULTS[fault.kind].describe_links(fault.plan)):
@@ -155,7 +167,7 @@ def describe_fault(fault: PlannedFault) -> str:
     if "direction" in fault.plan:  # the links name the targets
         details.insert(0, details.pop())
     elif "on" in fault.plan:
-        details.insert(0, describe_targets(fault.plan))
+        details.insert(0, describe_targets(fault.plan, drawn=drawn))
     elif "key" in fault.plan:
         details.insert(0, f"key {fault.plan['key']}")
     details += order_words(fault)

@@ -21,17 +21,17 @@ from quorumquake.nemesis.outage_turn import OutageTurn
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, SHORTEST_NS
-from quorumquake.nemesis.steps import Moment, Steps, why_failed
+from quorumquake.nemesis.steps import LATE_MS, MISSED, Moment, Steps, why_failed
+from quorumquake.nemesis.written_order import ON_TIME_NS, WrittenOrder
 
 RETRY_NS: Final = 2 * SECOND
 MAX_ATTEMPTS: Final = 6
-MAX_ATTEMPTS_UNVERIFIED: Final = 30  # for a kind of which no fault was verified in this run
+MAX_ATTEMPTS_UNVERIFIED: Final = 30  # for a written fault, or a kind of which no fault was verified in this run
 MAX_REPAIRS: Final = 5  # attempts in a row of a drill
 POLL_NS: Final = 200 * MILLISECOND  # until an operation that has to wait is considered again
 PATIENCE_NS: Final = 30 * SECOND  # the longest wait for the clients to recover; an election takes 10 to 20 s
 CALM_WAIT_NS: Final = 15 * SECOND  # the longest that a fault waits for a calm cluster
 IN_ORDER_NS: Final = 300 * MILLISECOND  # the longest that a written step waits for one with the same name
-LATE_MS: Final = "late_ms"  # in the value of a written fault that starts more than a second after its time
 _CALM_START_SHARE: Final = 1 / 8  # of the time limit
 _AT_A_MAJORITY: Final = ("majority", "stores", "pds", "all")
 
@@ -52,9 +52,9 @@ class ScheduleGenerator:
     An outage is due one calm before its start. It ends all other faults, and none starts until its ``turn`` is over.
     It lasts as long as planned, even beyond the time limit.
 
-    With ``keeps_times``, a person has written the faults. They then wait only for an outage, ``one_at_a_time`` and
-    ``held``, and a lasting one is not tried again after its planned stop.
-    They may follow each other; see ``nemesis.steps``.
+    With ``keeps_times``, a person has written the faults. They then wait only for an outage, ``one_at_a_time``,
+    ``held`` and the repairs of ``nemesis.written_order``, and none overtakes one that waits. One that begins late keeps
+    its length, but fails if it has missed its order or overlap. They may follow each other; see ``nemesis.steps``.
 
     If ``measured`` is set too, they are a row of a drill. Each has one attempt, and its length counts from the moment
     when it is in force; an outage has no calm. The first failure ends all of them, and ``failure`` says why.
@@ -92,6 +92,7 @@ class ScheduleGenerator:
         self._agenda = Agenda(self._queue_of)
         self._outages: dict[int, int] = {}  # when each is due
         self._steps = Steps(schedule.faults)
+        self._order = WrittenOrder(schedule.faults, self._faults, is_patient=measured)
         self._failed: set[int] = set()
         self._added: dict[int, int] = {}  # by ``add``, each with its earliest stop
         self._plan(self._steps.free)
@@ -164,17 +165,37 @@ class ScheduleGenerator:
             self._turn.fault_id = next((each.fault_id for each in due if each.fault_id in self._outages), None)
         if any(each.is_start and each.fault_id == self._turn.fault_id for each in due):
             self._agenda.stop_by(now + RETRY_NS)
-        for entry in sorted(due, key=lambda each: self._rank(each.op, now)):
-            op = entry.op
-            if not self._must_wait(op, now):
-                self._begin(entry, now)
-                return self._with_delay(op, now).replace(time=ctx.time)
+        if entry := self._first_ready(due, now):
+            op = self._with_delay(entry.op, now)
+            self._begin(entry, now)
+            return op.replace(time=ctx.time)
         if not self._agenda:
             return PENDING if self._open else None
         following = self._agenda.following(now)
         if following is None or (due and following > now + POLL_NS):
             following = now + POLL_NS
         return later(ctx, self._origin + following)
+
+    def _first_ready(self, due: list[AgendaEntry], now: int) -> AgendaEntry | None:
+        """Return the operation that begins now. Written faults keep their order and overlaps while one has to wait."""
+        if not self._keeps_times or self._turn.fault_id is not None:
+            ranked = sorted(due, key=lambda each: self._rank(each.op, now))
+            return next((entry for entry in ranked if not self._must_wait(entry.op, now)), None)
+        waiting: list[PlannedFault] = []
+        overlapping: list[PlannedFault] = []  # those of them for which other faults may last longer
+        for entry in due:
+            fault = self._faults[entry.fault_id]
+            if not entry.is_start:
+                is_held = any(self._order.begins_during(other, fault) for other in overlapping)
+            else:
+                is_held = any(self._order.follows(fault, other) for other in waiting)
+            if not (is_held or self._must_wait(entry.op, now)):
+                return entry
+            if entry.is_start:
+                waiting.append(fault)
+                if not (self._one_at_a_time or self.held) and now - entry.time < PATIENCE_NS:
+                    overlapping.append(fault)
+        return None
 
     def _rank(self, op: Op, now: int) -> int:
         """Return where an operation stands among those that are due; the lowest comes first.
@@ -191,15 +212,24 @@ class ScheduleGenerator:
         self._agenda.remove(entry)
         self._turns[entry.op.f] += 1
         self._open[_key(entry.op)] = (entry.op, now)
-        if entry.op.f != WAIT_FOR:
-            self._reach(self._faults[entry.fault_id], "begun" if entry.is_start else "ending", now)
+        fault = self._faults[entry.fault_id]
+        if not entry.is_start:
+            self._order.begin_repair(fault)
+            self._reach(fault, "ending", now)
+        elif entry.op.f != WAIT_FOR:
+            if self._keeps_times:
+                self._order.begin(fault, now)
+            self._reach(fault, "begun", now)
 
     def _with_delay(self, op: Op, now: int) -> Op:
-        """Add ``LATE_MS`` to the start of a written fault that has missed its time. An outage follows its calm."""
+        """Add ``LATE_MS`` and ``MISSED`` to the start of a late written fault. An outage is never late itself."""
         fault = self._faults[op.value["id"]]
-        if not self._keeps_times or _is_stop(op) or fault.id in self._outages or now - fault.start <= SECOND:
+        is_outage = fault.id in self._outages
+        if not self._keeps_times or _is_stop(op) or (now - fault.start <= ON_TIME_NS and not is_outage):
             return op
-        return op.replace(value={**op.value, LATE_MS: (now - fault.start) // MILLISECOND})
+        late = {} if is_outage else {LATE_MS: (now - fault.start) // MILLISECOND}
+        missed = op.f != WAIT_FOR and self._order.missed(fault, math.inf if is_outage else self._limit - now)
+        return op.replace(value={**op.value, **late, **({MISSED: missed} if missed else {})})
 
     @property
     def is_quiet(self) -> bool:
@@ -267,7 +297,7 @@ class ScheduleGenerator:
         fault = self._faults[op.value["id"]]
         is_held = self.held or (self._one_at_a_time and fault.duration > 0 and self._has_lasting())
         if is_held or self._keeps_times:
-            return is_held
+            return is_held or self._order.awaits_repair(fault)
         if any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
             return True
         kind = FAULTS[fault.kind]
@@ -329,7 +359,9 @@ class ScheduleGenerator:
     def _after_start(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
         """Plan the stop and the followers, or another attempt if the start has failed."""
         again = done.time + RETRY_NS
-        if not done.error:
+        if done.error:
+            self._order.forget(fault)
+        else:
             self._track_in_force(fault, done)
         verified = bool(done.value["evidence"].get("verified"))
         if verified:
@@ -353,6 +385,7 @@ class ScheduleGenerator:
             self._agenda.add(done.time + RETRY_NS, current, stop=True)
             return
         self._track_in_force(fault, done)
+        self._order.end(fault)
         if fault.id in self._outages:
             self._turn.end()
         if why_failed(done):
@@ -386,8 +419,9 @@ class ScheduleGenerator:
             return now
         if done.error:
             return max(fault.stop, now)
-        is_moved = self._keeps_times and began - fault.start > SECOND
-        stop = max(began + fault.duration if self._real or is_moved else fault.stop, now + SHORTEST_NS)
+        is_moved = self._keeps_times and began - fault.start > ON_TIME_NS
+        since = now if self._order.has_companion(fault) else began if self._real or is_moved else fault.start
+        stop = max(since + fault.duration, now + SHORTEST_NS)
         last = self._limit - MARGIN_NS - self._steps_ns(fault)
         return stop if math.isinf(last) else max(now, min(stop, int(last)))
 
@@ -400,9 +434,7 @@ class ScheduleGenerator:
         kind = FAULTS[fault.kind]
         if self._measured or fault.id in self._added or not kind.tried_again or attempts == kind.most_attempts:
             return False
-        if self._keeps_times and fault.duration and fault.id not in self._outages:
-            return when < fault.stop
-        if fault.kind not in self._verified:
+        if self._keeps_times or fault.kind not in self._verified:
             return attempts < MAX_ATTEMPTS_UNVERIFIED
         return attempts < MAX_ATTEMPTS and (not fault.duration or when < fault.stop)
 

@@ -1,7 +1,8 @@
 """The links of a fault of the network that has two sides, or a direction.
 
 The plan has the first side as any plan has its targets. ``to`` and ``to_nodes`` are the same for the second side;
-without them, that side is all other servers. ``direction`` is ``both``, ``out`` of the first side, or ``in`` to it.
+without ``to_nodes``, that side is all other servers. ``direction`` is ``both``, ``out`` of the first side, or ``in`` to
+it. A fault in both directions without ``to`` has no sides: it acts on its targets as a drawn one does.
 """
 
 from collections.abc import Mapping, Sequence
@@ -32,6 +33,8 @@ from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import AT_REGION, FaultParams, describe_side, entries_of, role_of
 
 OTHERS: Final = "all other servers"
+TO_OTHERS: Final = "others"  # the value of ``to`` for them
+SIDE_KEYS: Final = ("to", "direction")
 ARROWS: Final = {"both": "<->", "out": "->", "in": "<-"}
 _REVERSE: Final = {"both": "both", "out": "in", "in": "out"}
 
@@ -41,6 +44,15 @@ def has_sides(given: Mapping[str, Any]) -> bool:
     return "to" in given or "direction" in given
 
 
+def without_usual_direction(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a scenario's fault in one form for a given and an omitted ``direction``: with it only if it has sides."""
+    on = given.get("on")
+    has_clients = on == CLIENTS or (isinstance(on, list) and CLIENTS in on)
+    if "to" in given or has_clients or given.get("direction", "both") != "both":
+        return {"direction": "both", **given}
+    return {key: value for key, value in given.items() if key != "direction"}
+
+
 def complete_sides(given: Mapping[str, Any], topology: Topology) -> FaultParams:
     """Make the sides and the direction of a plan from what a scenario says. The clients alone become the second side.
 
@@ -48,11 +60,16 @@ def complete_sides(given: Mapping[str, Any], topology: Topology) -> FaultParams:
         UsageError: a side has no nodes, or there is no link between the sides.
     """
     direction = choice(*ARROWS).read(given.get("direction", "both"), "direction")
+    is_to_others = given.get("to") == TO_OTHERS and TO_OTHERS not in (*topology.servers, *topology.steps)
+    if is_to_others:
+        given = {key: value for key, value in given.items() if key != "to"}
     if given.get("on") in (CLIENTS, [CLIENTS]):
         other, _ = complete_side(given.get("to", "all"), topology, clients=True, key="to")
         given, direction = {**given, "on": other, "to": CLIENTS}, _REVERSE[direction]
     plan = complete_targets(given, topology, clients=True)
-    if "to" in given:
+    if "to" not in given:
+        plan |= {"to": TO_OTHERS} if direction == "both" else {}
+    else:
         plan["to"], plan["to_nodes"] = _other_side(given["to"], topology, plan["nodes"])
         if plan["nodes"] == plan["to_nodes"] and role_of(plan["on"]):  # another node may have the role by then
             plan["nodes"] = _other_side(plan["on"], topology, plan["to_nodes"])[1]
@@ -60,7 +77,9 @@ def complete_sides(given: Mapping[str, Any], topology: Topology) -> FaultParams:
             plan["key"] = complete_key(given, topology)
     plan["direction"] = direction
     if not usual_links(plan, topology.servers).links:
-        raise UsageError(f"there is no link between {', '.join(plan['nodes'])} and {plan.get('to', OTHERS)}")
+        raise UsageError(
+            f"there is no link between {', '.join(plan['nodes'])} and {plan['to'] if 'to' in given else OTHERS}"
+        )
     return plan
 
 
@@ -90,7 +109,7 @@ def inject_between(plan: FaultParams, situation: Situation, how: Degradation | N
         NotApplicable: a side has no node just now, or both are the same node.
     """
     first = find_targets(plan, situation)
-    second = _find_other_side(plan, situation, first) if "to" in plan else None
+    second = _find_other_side(plan, situation, first) if "to_nodes" in plan else None
     if second and second == first and role_of(plan["on"]):
         first = find_targets(plan, situation, second)
     links = _links(first, second, plan["direction"], situation.topology.servers).links
@@ -115,7 +134,7 @@ def _find_other_side(plan: FaultParams, situation: Situation, taken: Sequence[st
 def describe_sides(plan: FaultParams) -> str:
     """Return the links of a plan in words. A side that is chosen when the fault begins says so."""
     first = _side_words(plan["on"], plan["nodes"], plan)
-    second = _side_words(plan["to"], plan["to_nodes"], plan) if "to" in plan else OTHERS
+    second = _side_words(plan["to"], plan["to_nodes"], plan) if "to_nodes" in plan else OTHERS
     if first == ", ".join(plan["nodes"]) and second == ", ".join(plan.get("to_nodes", ())):
         return link_words(usual_links(plan, ()).links)
     return f"{first} {ARROWS[plan['direction']]} {second}"

@@ -140,7 +140,7 @@ class Situation(msgspec.Struct):
         down: the nodes whose process a fault holds down, each with ``paused`` or ``dead``.
         isolated: the stores that a partition in force cuts off, the latest first.
         steps: the targets of the scenario's named steps that have begun.
-        takes_substitutes: whether a fault may hit the plan's nodes if no leader is known. A drill's row may not.
+        takes_substitutes: whether a fault may hit other nodes or regions than its plan names. Only a drawn one may.
         forbidden: the nodes on which a hosts file does not allow this fault.
         boundaries: the numbers of the keys at which regions start; a successful split adds one.
         restart: stops a node, by SIGKILL unless it is ``graceful``, and starts it again. Other faults on it stay in
@@ -169,6 +169,10 @@ class Situation(msgspec.Struct):
     proxy: Proxy | None = None
     requests: ClientRequests | None = None
     under: Callable[[Sequence[Effect]], AbstractAsyncContextManager[Evidence]] = _no_effects
+
+    def keys_from(self, number: int) -> list[bytes]:
+        """Return the key with this number, and then those that may stand in for it."""
+        return [*self.keys[number:], *self.keys[:number]] if self.takes_substitutes else [self.keys[number]]
 
 
 class NotApplicable(Exception):

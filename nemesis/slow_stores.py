@@ -7,7 +7,8 @@ from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU, CpuShares, Syncs
 from quorumquake.harness.config.option_types import whole_number
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Harm, NodeEffect, Resource, Stage
+from quorumquake.nemesis.effects import Harm, Resource, Stage
+from quorumquake.nemesis.effects.base import GradedEffect
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.given_targets import complete_targets
@@ -19,7 +20,7 @@ DELAY_MS: Final = (2, 5, 10, 20, 50)
 PERCENT: Final = (2, 5, 10)  # of one core
 
 
-class _SlowStoreEffect(NodeEffect, frozen=True):
+class _SlowStoreEffect(GradedEffect, frozen=True):
     stage = Stage.DISKS  # before the processes, which a limit on the CPU would keep from stopping in time
 
     @property
@@ -39,6 +40,11 @@ class SyncsDelayed(_SlowStoreEffect, frozen=True):
     acts_on = "syncs"
     delay_ms: int
 
+    @property
+    def grade(self) -> int:
+        """The longer delay is worse."""
+        return self.delay_ms
+
     async def apply(self, faults: Faults) -> Evidence:
         """Delay the syncs."""
         return await cast("Syncs", faults).delay_syncs(self.node, self.delay_ms)
@@ -54,6 +60,11 @@ class Starved(_SlowStoreEffect, frozen=True):
     acts_on = "cpu"
     percent: int
 
+    @property
+    def grade(self) -> int:
+        """The smaller share is worse."""
+        return -self.percent
+
     async def apply(self, faults: Faults) -> Evidence:
         """Set the limit."""
         return await cast("CpuShares", faults).limit_cpu(self.node, self.percent)
@@ -68,12 +79,16 @@ class _SlowServer(StoreFault):
 
     aims_at = (("region-leader", 2), ("one", 1))
 
+    def target_roles(self, topology: Topology) -> list[str]:
+        """Return all roles."""
+        return list(topology.roles)
+
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values."""
         return self.with_parameters(given, topology, complete_targets(given, topology))
 
     def running_targets(self, plan: FaultParams, situation: Situation) -> list[str]:
-        """Return the targets that run, or else another server. PD never stands in for a store."""
+        """Return the running targets, as ``find_available_targets`` does. PD never stands in for a store."""
         if set(plan["nodes"]).isdisjoint(situation.topology.pds):
             return self.running_stores(plan, situation)
         return find_available_targets(plan, situation, situation.down)

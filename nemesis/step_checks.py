@@ -6,7 +6,7 @@ from typing import get_args
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import CLIENTS
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.planned import STATES, Order, PlannedFault
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
@@ -19,11 +19,25 @@ def require_clear_names(fault: PlannedFault, steps: Collection[str], topology: T
     """Raise a UsageError if the fault has the name of a target, or aims at one of ``steps`` that may not have begun."""
     if fault.name in (*topology.servers, *topology.roles, *get_args(Aim), *CHOSEN, CLIENTS):
         raise UsageError(f"the name {fault.name!r} belongs to a node or a target: choose another")
-    for side in (fault.plan.get("on"), fault.plan.get("to"), fault.wait and fault.wait.on):
+    for entry in named_targets(fault):
+        if entry in steps and entry not in topology.steps:
+            raise _unknown_targets(entry)
+
+
+def named_targets(fault: PlannedFault) -> Iterator[str]:
+    """Yield the entries of all targets of a fault as it is written: of both sides, and of its wait."""
+    for side in (*map(fault.plan.get, ("on", "nodes", "to")), fault.wait and fault.wait.on):
         for value in side if isinstance(side, list) else [side]:
-            for entry in entries_of(value) if isinstance(value, str) else ():
-                if entry in steps and entry not in topology.steps:
-                    raise _unknown_targets(entry)
+            yield from entries_of(value) if isinstance(value, str) else ()
+
+
+def require_listed_nodes(fault: PlannedFault, topology: Topology) -> None:
+    """Raise a UsageError if a written fault lists a minority or a majority with a node that the cluster lacks."""
+    if fault.plan.get("on") in ("minority", "majority") and (nodes := fault.plan.get("nodes")) is not None:
+        if not isinstance(nodes, list):
+            raise fault.refusal(f'nodes must be a list, such as ["{topology.servers[-1]}"]')
+        if lacking := [node for node in nodes if node not in topology.servers]:
+            raise fault.refusal(unknown_name("node", str(lacking[0]), topology.servers))
 
 
 def _unknown_targets(step: str) -> UsageError:

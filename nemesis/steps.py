@@ -3,6 +3,7 @@
 Each fault follows at most one other, so the order is a set of trees.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
@@ -15,6 +16,8 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.registry import FAULTS
 
 REST_NS: Final = 10 * SECOND  # the load goes on for this long after the last step, if no time limit says otherwise
+LATE_MS: Final = "late_ms"  # in the value of a written fault that starts more than a second after its time
+MISSED: Final = "missed"  # beside it: the order or overlap that the fault has missed, in words
 
 # A fault is ``begun`` when its injection begins, and ``ending`` when its repair does.
 Moment = Literal["begun", "in force", "ending", "ended"]
@@ -115,19 +118,26 @@ def _own_ms(fault: PlannedFault) -> int:
     return 0 if fault.duration else sum(length for length in lengths if isinstance(length, int) and length > 0)
 
 
-def begun_before(faults: Sequence[PlannedFault]) -> Iterator[tuple[PlannedFault, list[str]]]:
-    """Yield each fault with the names of the steps whose targets are certain when it is due.
+def begun_before(faults: Sequence[PlannedFault]) -> Iterator[tuple[PlannedFault, dict[str, None]]]:
+    """Yield each fault after the one that it follows, with the steps whose targets are certain when it is due.
 
-    The faults must be in order. The targets of an instant fault are known only at its end.
+    The names are valid until the next fault; the nearest is the last. An instant fault has its targets only at its end.
     """
     links = links_of(faults)
-    names: dict[int, list[str]] = {}
-    for fault in faults:
-        names[fault.id] = []
+    followers: defaultdict[int | None, list[PlannedFault]] = defaultdict(list)
+    for fault in reversed(faults):
+        followers[next((link.earlier.id for link in links[fault.id]), None)].append(fault)
+    names: dict[str, None] = {}
+    stack = [(fault, 0) for fault in followers[None]]  # each with the number of names of the fault that it follows
+    while stack:
+        fault, inherited = stack.pop()
+        while len(names) > inherited:
+            names.popitem()
         for earlier, moment, _ in links[fault.id][:1]:
-            is_new = earlier.name not in ("", fault.name) and moment != "begun"
-            names[fault.id] = [*names[earlier.id], earlier.name] if is_new else names[earlier.id]
-        yield fault, names[fault.id]
+            if earlier.name not in ("", fault.name) and moment != "begun":
+                names[earlier.name] = None
+        yield fault, names
+        stack += [(follower, len(names)) for follower in followers[fault.id]]
 
 
 def without_orphans(faults: Iterable[PlannedFault]) -> tuple[PlannedFault, ...]:
@@ -145,13 +155,16 @@ def why_failed(done: Op) -> str:
     evidence = done.value["evidence"]
     if done.f == WAIT_FOR:
         return f"never began: {done.error}" if done.error else ""
-    return why_unproved(evidence.get("verified") and not done.error, done.error, evidence.get("measured", {}))
+    is_verified = evidence.get("verified") and not done.error
+    return why_unproved(is_verified, done.error, evidence.get("measured", {}), done.value.get(MISSED))
 
 
-def why_unproved(verified: object, error: object, measured: Mapping[str, Any]) -> str:
+def why_unproved(verified: object, error: object, measured: Mapping[str, Any], missed: object) -> str:
     """Return why these results of an injection fail its step, as a predicate; empty if they do not."""
     if not verified:
         return "was not verified" + (f": {error}" if error else "")
+    if missed:
+        return f"has missed {missed}"
     return f"missed its moment: {measured[STATE_LOST]}" if STATE_LOST in measured else ""
 
 

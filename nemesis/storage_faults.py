@@ -6,7 +6,8 @@ from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.backups import DISTURB_STORAGE, BackupStorage
 from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Harm, NodeEffect, Resource, Stage
+from quorumquake.nemesis.effects import Harm, Resource, Stage
+from quorumquake.nemesis.effects.base import GradedEffect
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
@@ -16,7 +17,7 @@ _WAYS: Final = ("unwritable", "full", "slow")
 _DELAYS_MS: Final = (500, 1_000, 3_000)  # a pause of the store waits for a delayed thread
 
 
-class _StorageEffect(NodeEffect, frozen=True):
+class _StorageEffect(GradedEffect, frozen=True):
     stage = Stage.INSIDE_SERVERS
 
     @property
@@ -50,6 +51,11 @@ class StorageSlowed(_StorageEffect, frozen=True):
 
     acts_on = "storage speed"
     delay_ms: int
+
+    @property
+    def grade(self) -> int:
+        """The longer delay is worse."""
+        return self.delay_ms
 
     async def apply(self, faults: Faults) -> Evidence:
         """Begin the delay."""

@@ -17,6 +17,10 @@ class StoreFault(LastingFault):
     in_all = False
     needs_roles = (TIKV,)
 
+    def target_roles(self, topology: Topology) -> list[str]:  # noqa: ARG002
+        """Return the role of stores."""
+        return [TIKV]
+
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores. The aim ``one`` is a random store."""
         plan = super().draw(stream, topology)
@@ -30,7 +34,7 @@ class StoreFault(LastingFault):
         return plan
 
     def running_stores(self, plan: FaultParams, situation: Situation) -> list[str]:
-        """Return the targets that run, or else another store. Raise NotApplicable if no store runs."""
+        """Return the running targets, as ``find_available_targets`` does, but only stores. Raises NotApplicable."""
         running = find_available_targets(plan, situation, situation.down)
         if not (targets := [node for node in running if node in situation.topology.stores]):
             raise NotApplicable("every store is down already")

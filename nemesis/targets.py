@@ -15,7 +15,7 @@ from quorumquake.nemesis.situation import PD, TIKV, Topology
 FaultParams = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
 
 # How a plan chooses its targets. ``isolated`` is a store that a partition cuts off, or else a region's leader. A plan
-# with a role also names nodes that were drawn: they are the targets if no node has the role at the moment of injection.
+# with a role also names nodes. Only a drawn fault hits them, if no node has the role at the moment of injection.
 Aim = Literal["one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated"]
 WeightedAims = tuple[tuple[Aim, int], ...]  # each with its weight
 # The aims that need nodes with a certain role, and choose among these.
@@ -167,11 +167,11 @@ def describe_side(on: str, key: int = 0) -> str:
     return ", ".join(ENTRY_WORDS[entry].format(key=key) if entry in ENTRY_WORDS else entry for entry in entries_of(on))
 
 
-def describe_targets(plan: FaultParams) -> str:
+def describe_targets(plan: FaultParams, *, drawn: bool) -> str:
     """The targets of a plan in words."""
     on, nodes = plan["on"], ", ".join(plan["nodes"])
     words = describe_side(on, plan.get("key", 0))
-    if on in ("pd-leader", *AT_REGION):
+    if drawn and on in ("pd-leader", *AT_REGION):
         return f"{words} (else {nodes})"
     if any(entry in ENTRY_WORDS for entry in entries_of(on)):
         return words

@@ -155,8 +155,8 @@ class Regions(Protocol):
         """Move a replica of the region of ``key`` to a store that has none."""
         ...
 
-    async def merge_region(self, key: bytes) -> Evidence:
-        """Merge the region of ``key`` with a neighbour."""
+    async def merge_region(self, key: bytes, *, only: bool = False) -> Evidence:
+        """Merge the region of ``key`` with a neighbour. Without ``only``, a cluster may take another region."""
         ...
 
     async def shuffle(self, what: str, on: bool) -> Evidence:

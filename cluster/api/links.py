@@ -34,6 +34,12 @@ class Degradation(msgspec.Struct, frozen=True, omit_defaults=True):
             min((how.kbit for how in several if how.kbit), default=0),
         )
 
+    def beyond(self, present: Degradation) -> Degradation:
+        """Return what a second means must add to the ``present`` loss and delay, so that the worse of each results."""
+        missing_ppm = max(self.loss_ppm - present.loss_ppm, 0)
+        loss_ppm = missing_ppm and missing_ppm * 1_000_000 // (1_000_000 - present.loss_ppm)
+        return msgspec.structs.replace(self, loss_ppm=loss_ppm, delay_ns=max(self.delay_ns - present.delay_ns, 0))
+
 
 SILENCE: Final = Degradation(loss_ppm=1_000_000)  # how the links of the clients are cut
 

@@ -36,6 +36,7 @@ class Delays:
         networks: carries out everything else.
         nodes: returns the current nodes.
         client_socket: makes a socket in the network of the clients.
+        on_change: receives each node whose degradation changes, and the new one.
     """
 
     def __init__(
@@ -43,7 +44,9 @@ class Delays:
         networks: NodeNetworks,
         nodes: Callable[[], Sequence[Machine]],
         client_socket: Callable[[], socket.socket] = socket.socket,
+        on_change: Callable[[str, Degradation], None] = lambda _node, _how: None,
     ) -> None:
+        self._on_change = on_change
         self._networks = networks
         self._nodes = nodes
         self._client_socket = client_socket
@@ -69,6 +72,8 @@ class Delays:
         Raises:
             EnvironmentFailure: this machine does not support it.
         """
+        for name in nodes:
+            self._on_change(name, how)
         capabilities = self._networks.capabilities()
         queued = capabilities[QUEUED_DELAY].available and not capabilities["delay"].available
         rest = msgspec.structs.replace(how, delay_ns=0)
@@ -95,10 +100,16 @@ class Delays:
     async def _degrade_otherwise(self, nodes: Sequence[str], how: Degradation) -> Evidence:
         """Degrade the nodes' networks by iptables and tc alone, and return the measured evidence.
 
-        This does not use our packet-delaying processes. Calls that change a link's delay wait meanwhile.
+        Calls that change a link's delay wait meanwhile. The queues of such links then add only what netem lacks.
         """
         async with self._lock:
-            return await self._networks.degrade(nodes, how)
+            links = [(name, node.name) for name in nodes for node in self._nodes()]
+            before = {link: self._late_ms(*link) for link in links}
+            try:
+                return await self._networks.degrade(nodes, how)
+            finally:
+                if changed := {link[1] for link in links if self._late_ms(*link) != before[link]}:
+                    await self._apply(only=changed)
 
     async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:
         """Add a degradation to single links, or remove it. Queues provide its delay, also on a kernel with netem.
@@ -115,21 +126,23 @@ class Delays:
             return await self._networks.verify_links(cut, how, lambda link: self._one_way_ms(*link) * MILLISECOND)
 
     def _late_ms(self, source: str, target: str) -> int:
-        return -(-self._networks.state.link_faults.of((source, target)).delay_ns // MILLISECOND)
+        """Return how long a queue must hold the packets of a link, so that they have the worst delay of all faults."""
+        state = self._networks.state
+        own = state.link_faults.of((source, target)).beyond(state.degraded.get(source, Degradation()))
+        return max(-(-own.delay_ns // MILLISECOND), self._slow_ms.get(source, 0))
 
     def _one_way_ms(self, source: str, target: str) -> int:
         """Return how long the packets of a link between two nodes wait: for the distance, and for all faults."""
         zones = self._zones
         distance = zones.one_way_ms(self._zone_of.get(source, ""), self._zone_of.get(target, "")) if zones else 0
-        return distance + self._late_ms(source, target) + self._slow_ms.get(source, 0)
+        return distance + self._late_ms(source, target)
 
     def _planned_ms(self, source: str, target: str) -> int:
         """Return the intended round trip of a link in ms: the distance of its zones plus all injected delays."""
         zones = self._zones
         zone_of = self._zone_of
         distance = zones.round_trip_ms(zone_of.get(source, ""), zone_of.get(target, "")) if zones else 0
-        late = self._late_ms(source, target) + self._late_ms(target, source)
-        return distance + late + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
+        return distance + self._late_ms(source, target) + self._late_ms(target, source)
 
     def _table(self, target: str, nodes: Sequence[Machine]) -> dict[str, int]:
         """Return the delays of packets that arrive at ``target``, in ms by source address; empty if all are 0."""

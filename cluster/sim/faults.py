@@ -151,7 +151,7 @@ class SimFaults(SimLeaders):
     # Disks.
 
     async def delay_syncs(self, node: str, delay_ms: int) -> Evidence:
-        """Add this time to each fsync; verified by timing one, unless the process is down."""
+        """Add this time to each fsync; verified by timing one. If the process is dead, only a relief is verified."""
         target = self._nodes[node]
         assert isinstance(target, RaftNode)
         before_ns, target.disk.delay_ns = target.disk.delay_ns, delay_ms * MILLISECOND
@@ -161,7 +161,7 @@ class SimFaults(SimLeaders):
             target.disk.sync(lambda: ends.append(self._loop.now()), lambda: None)
             await self._loop.sleep_until(began + before_ns + target.disk.delay_ns + 2 * max(FSYNC_NS) + MILLISECOND)
         if not ends:
-            return Evidence(not delay_ms, {"delay_ms": delay_ms, "state": "dead"})
+            return Evidence(not delay_ms or target.disk.delay_ns < before_ns, {"delay_ms": delay_ms, "state": "dead"})
         return Evidence(ends[0] - began >= delay_ms * MILLISECOND, {"delay_ms": delay_ms, "sync_ns": ends[0] - began})
 
     # Clocks.
@@ -236,10 +236,10 @@ class SimFaults(SimLeaders):
                 self._set_degradation((other, one))
 
     def _set_degradation(self, link: Link) -> None:
-        """Give a link the worst loss of its ends and its own faults. Its own delay adds to that of its ends."""
+        """Give a link the worst loss and the worst delay of its ends and its own faults."""
         (loss, delay), (loss_too, delay_too) = (self._degraded.get(name, (0, 0)) for name in link)
         own = self._own_degradation(link)
-        self._network.degrade(*link, max(loss, loss_too, own.loss_ppm), max(delay, delay_too) + own.delay_ns)
+        self._network.degrade(*link, max(loss, loss_too, own.loss_ppm), max(delay, delay_too, own.delay_ns))
 
     async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:  # noqa: ARG002
         """Add loss and delay to these links, or take them away; verified by counting and timing messages.

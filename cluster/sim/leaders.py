@@ -149,14 +149,14 @@ class SimLeaders(CombinedFaults):
         measured = {"region": before.id, "leader": leader, "answer": type(answer).__name__, "routed": routed}
         return Evidence(routed, measured)
 
-    async def merge_region(self, key: bytes) -> Evidence:
+    async def merge_region(self, key: bytes, *, only: bool = False) -> Evidence:
         """Merge the region of ``key`` into a neighbour; verified when PD routes its first key to another region.
 
         The replicas of both must be on the same servers, because the simulated cluster cannot move replicas. If no
-        neighbour fits, this merges the next region that has one.
+        neighbour fits, this merges the next region that has one, unless ``only`` that of the key is wanted.
         """
         found = self._find_merge(key)
-        if found is None:
+        if found is None or (only and not found[0].contains(key)):
             return Evidence(False, {"why": "no neighbouring regions have their replicas on the same servers"})
         source, target = found
         leader = self.region_leader(source.start)

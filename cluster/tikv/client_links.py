@@ -3,7 +3,7 @@
 Only the clients use the proxy. So the harness still reaches a node that they have lost, and a fault ends with it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import (
@@ -17,6 +17,7 @@ from quorumquake.cluster.api import (
     Cut,
     Degradation,
     Evidence,
+    Link,
     LinkFaults,
 )
 from quorumquake.cluster.connections.packet_loss import dropped_packets, has_filter
@@ -71,6 +72,7 @@ class ClientLinks:
         self.proxy: Proxy | None = None
         self.routes: list[str] = []
         self._faults = LinkFaults()
+        self._of_nodes: dict[str, Degradation] = {}
 
     def capabilities(self, client: Library) -> dict[str, Capability]:
         """Return which faults of the clients are possible with this library."""
@@ -103,6 +105,32 @@ class ClientLinks:
         if self.proxy is not None:
             await self.proxy.close()
 
+    def allow_for(self, node: str, how: Degradation) -> None:
+        """Take note of the degradation of a node's whole network, so that the proxy adds only what is worse."""
+        links = self._links_of([(CLIENTS, node), (node, CLIENTS)])
+        before = {name: self._share(name) for name in links}
+        self._of_nodes[node] = how
+        self._set({name: link for name, link in links.items() if self._share(name) != before[name]})
+
+    def _links_of(self, names: Iterable[Link]) -> dict[Link, RouteLink]:
+        routes = self.proxy.routes if self.proxy else {}
+        return {
+            name: routes[node].requests if name[0] == CLIENTS else routes[node].replies
+            for name in names
+            if (node := _node_of(name)) in routes
+        }
+
+    def _share(self, name: Link) -> Degradation:
+        """Return what the proxy must do to a link. A node loses packets in both directions, but delays only its own."""
+        of_node = self._of_nodes.get(_node_of(name), Degradation())
+        return self._faults.of(name).beyond(Degradation(of_node.loss_ppm) if name[0] == CLIENTS else of_node)
+
+    def _set(self, links: Mapping[Link, RouteLink]) -> None:
+        for name, link in links.items():
+            how, is_cut = self._share(name), self._faults.of(name).loss_ppm == SILENCE.loss_ppm
+            loss_ppm = 0 if is_cut else how.loss_ppm
+            link.change(is_cut=is_cut, latency_s=how.delay_ns / SECOND, kbit=how.kbit, loss_ppm=loss_ppm)
+
     async def degrade_clients(self, cut: Cut, how: Degradation, *, on: bool) -> Evidence:
         """Add a degradation to links of the clients, or remove it. ``SILENCE`` holds their data until its end.
 
@@ -116,19 +144,10 @@ class ClientLinks:
         if self.proxy is None:  # the proxy of a harness that has died is gone
             return Evidence(verified=not on, measured={"connections": 0})
         self._faults.switch(cut, how, on=on)
-        nodes = {link: link[1] if link[0] == CLIENTS else link[0] for link in cut.links}
-        routes = {node: self.proxy.routes[node] for node in nodes.values() if node in self.proxy.routes}
-        links = {
-            name: routes[node].requests if name[0] == CLIENTS else routes[node].replies
-            for name, node in nodes.items()
-            if node in routes
-        }
+        nodes = dict.fromkeys(map(_node_of, cut.links))
+        links = self._links_of(cut.links)
         held = sum(link.waiting for link in links.values())
-        for name, link in links.items():
-            worst = self._faults.of(name)
-            is_cut = worst.loss_ppm == SILENCE.loss_ppm
-            loss_ppm = 0 if is_cut else worst.loss_ppm
-            link.change(is_cut=is_cut, latency_s=worst.delay_ns / SECOND, kbit=worst.kbit, loss_ppm=loss_ppm)
+        self._set(links)
         uncut = [link for name, link in links.items() if self._faults.of(name).loss_ppm < SILENCE.loss_ppm]
         if how.loss_ppm == SILENCE.loss_ppm:
             evidence = await _verify_hold(list(links.values())) if on else await _verify_release(uncut, held)
@@ -137,10 +156,14 @@ class ClientLinks:
             if how.loss_ppm:
                 loss = await _verify_loss(uncut, on=on)
                 evidence = Evidence(evidence.verified and loss.verified, evidence.measured | loss.measured)
-        connections = sum(route.connections for route in routes.values())
+        connections = sum(route.connections for node, route in self.proxy.routes.items() if node in nodes)
         if on and not connections:
-            raise EnvironmentFailure(f"no client is connected to {', '.join(dict.fromkeys(nodes.values()))}")
+            raise EnvironmentFailure(f"no client is connected to {', '.join(nodes)}")
         return Evidence(evidence.verified, {"connections": connections, **evidence.measured})
+
+
+def _node_of(link: Link) -> str:
+    return link[1] if link[0] == CLIENTS else link[0]
 
 
 async def _verify_hold(links: Sequence[RouteLink]) -> Evidence:
@@ -168,9 +191,10 @@ async def _verify_loss(links: Sequence[RouteLink], *, on: bool) -> Evidence:
 
 
 async def _verify_latency(links: Sequence[RouteLink], least_s: float) -> Evidence:
-    """Wait for some data of the clients; verified unless it was under way for less than ``least_s``."""
+    """Wait for some data of the clients; verified unless it passed sooner than ``least_s`` and its link ask."""
     if not await until_true(lambda: any(link.passed for link in links), TRAFFIC_S + least_s, POLL_S):
         return Evidence(verified=True, measured={"passed_bytes": 0})
     fastest_s = min(link.fastest_s for link in links)
     passed = sum(link.passed for link in links)
-    return Evidence(fastest_s >= least_s, {"passed_bytes": passed, "fastest_ns": round(fastest_s * SECOND)})
+    verified = all(link.fastest_s >= min(least_s, link.latency_s) for link in links)
+    return Evidence(verified, {"passed_bytes": passed, "fastest_ns": round(fastest_s * SECOND)})

@@ -74,7 +74,7 @@ class ClusterWithAbilities(ContainerCluster):
         self._slow = SlowServers(self.servers, why_not_here)
         if self.clocks:
             self.clocks.traceable = self._traceable
-        self.delays = Delays(self.networks, self.reachable)
+        self.delays = Delays(self.networks, self.reachable, on_change=self.client_links.allow_for)
         self.zoned: ZonedCluster | None = None
         self.failpoints = StoreFailpoints(self.servers, self._logs.read)
         self.keeps_drift = False

@@ -199,18 +199,18 @@ def _columns(value: Any) -> dict[str, str]:
     return value if isinstance(value, dict) else _pairs(re.split(r",(?=[^,=]+=)", value))
 
 
-_LONGEST_NS: Final = 30 * 86_400 * SECOND
+LONGEST_NS: Final = 30 * 86_400 * SECOND
 
 
 def _moment(value: Any) -> int:
     """Convert a time such as ``12.5s`` to nanoseconds. Unlike a duration it may be 0."""
-    if (time_ns := parse_duration(value)) is None or time_ns > _LONGEST_NS:
+    if (time_ns := parse_duration(value)) is None or time_ns > LONGEST_NS:
         raise ValueError
     return time_ns
 
 
 def _seconds(value: Any) -> float:
-    return _within(_moment(value), 1, _LONGEST_NS) / SECOND
+    return _within(_moment(value), 1, LONGEST_NS) / SECOND
 
 
 _LEAST_MEMORY: Final = 64 << 20  # the program itself needs this much

@@ -72,7 +72,8 @@ class RunOptions:
             empty if ``driver`` or ``client_source`` alone chooses the library.
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
-        keeps_times: whether a person has written ``faults``. They then keep their times, and each must be verified.
+        keeps_times: whether ``faults`` keep their times, instead of waiting for the cluster to recover.
+        keeps_targets: whether a person has written ``faults``, although they wait; see ``has_written_faults``.
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
         rates: the changes of ``first_rate``, in the order of time.
@@ -371,12 +372,18 @@ class RunOptions:
     library: LibraryFacts | None = None
     faults: tuple[PlannedFault, ...] | None = None
     keeps_times: bool = False
+    keeps_targets: bool = False
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
     rates: tuple[RateChange, ...] = ()
     rows: tuple[WrittenRow, ...] = ()
     lab: bool = False
     live: bool = False
+
+    @property
+    def has_written_faults(self) -> bool:
+        """Whether each fault must hit just what it names, and must be verified."""
+        return self.keeps_times or self.keeps_targets
 
     @property
     def time_limit_ns(self) -> int:

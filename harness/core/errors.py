@@ -106,10 +106,10 @@ def describe(error: BaseException) -> tuple[str, ExitCode]:
     return f"internal error: {type(error).__name__}: {error}; please report it with the traceback", ExitCode.INTERNAL
 
 
-def unknown_name(what: str, name: str, known: Iterable[str]) -> UsageError:
+def unknown_name(what: str, name: str, known: Iterable[str], likeness: float = 0.5) -> UsageError:
     """Return the error for an unknown name, with the most similar known name."""
     names = sorted(known)
-    near = similar_name(name, names)
+    near = similar_name(name, names, likeness)
     hint = f"did you mean {near!r}?" if near else f"known: {', '.join(names)}."
     return UsageError(f"unknown {what} {name!r}; {hint}")
 

@@ -181,6 +181,9 @@ class Clerk:
             _, evidence = await self._nemesis.wait(0, wait, math.inf)
         except Exception as error:  # noqa: BLE001 (no order may end the lab)
             reason = str(error) if isinstance(error, NotApplicable) else describe(error)[0]
+            self._add(
+                Note(self.origin + self.now, f"the ordered wait for {wait.state} has failed: {reason}", failed=True)
+            )
             answer.set_result(sentence("failed", f"The wait has failed: {reason}"))
         else:
             self.experiment.comment(self.now, f"waited {evidence.measured[WAITED]}")

@@ -5,6 +5,7 @@ It uses ``http.client``, which starts faster than httpx, and sends the token to 
 
 import contextlib
 import http.client
+import json
 import time
 from typing import Final
 
@@ -32,10 +33,10 @@ def send(address: Address, order: LabOrder) -> Answer:
         OrderFailed: the lab has tried in vain.
         EnvironmentFailure: the lab does not answer.
     """
-    try:
-        body = msgspec.json.encode(order)
-    except (TypeError, UnicodeEncodeError) as error:
-        raise UsageError(f"an order takes only texts in Unicode, numbers, lists and tables: {error}") from None
+    try:  # msgspec would write nan as null, which stands for the default
+        body = json.dumps(msgspec.to_builtins(order), ensure_ascii=False, allow_nan=False).encode()
+    except (TypeError, ValueError) as error:
+        raise UsageError(f"an order takes only texts in Unicode, finite numbers, lists and tables: {error}") from None
     answer = _ask(address, "order", Answer, body)
     if answer.outcome == "refused":
         raise UsageError(answer.text)

@@ -21,7 +21,6 @@ from quorumquake.nemesis.active_faults import ActiveFault, has_majority
 from quorumquake.nemesis.blast_radius import require_allowed
 from quorumquake.nemesis.client import ROW_THREADS
 from quorumquake.nemesis.fault import LastingFault
-from quorumquake.nemesis.found_targets import find_targets
 from quorumquake.nemesis.own_faults import OWN
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.scenario_faults import ORDER_KEYS, read_faults, read_wait
@@ -110,11 +109,10 @@ class Guards:
         situation = replace(self._nemesis.last_situation(seen), down=down)
         try:
             injection = kind.resolve(fault.plan, situation)
-            wanted = find_targets(fault.plan, situation) if "on" in fault.plan else []
         except NotApplicable as reason:
             raise UsageError(str(reason)) from None
-        if wanted and down.keys() >= {*wanted} and not {*wanted} & {*injection.targets}:  # it would take another node
-            raise UsageError(f"{wanted[0]} is {down[wanted[0]]} already")
+        if (targets := injection.targets) and all(down.get(node) in kind.immune for node in targets):
+            raise UsageError(f"{targets[0]} is {down[targets[0]]} already")
         seen.targets, seen.links = injection.targets, injection.links
         seen.effects = [*injection.effects, *injection.then]
 

@@ -8,7 +8,6 @@ from quorumquake.cluster.api import CLIENTS, Cluster
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import FLAG
 from quorumquake.harness.config.options import RunOptions
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.failures import WITHOUT_SETUP
 from quorumquake.harness.feature import ServerNeeds
@@ -25,7 +24,6 @@ LONGEST_ON_HOSTS_NS: Final = 300 * SECOND
 NO_OUTAGE: Final = "an outage runs alone after a calm, so a lab has none: order the plain fault for a long time"
 _BESIDE_SERVERS: Final = frozenset({Setup.PROXY})  # these change no setting of theirs
 _FLAGS: Final = {"true": True, "false": False}
-_NO_NODE: Final = "no such node"
 _MARKS: Final = ("again", "beside")  # a drawn schedule sets these parameters, and they change no fault
 
 
@@ -71,7 +69,7 @@ def forms_of(options: RunOptions, cluster: Cluster, topology: Topology) -> list[
             of_cluster = "the stores of this cluster and the keys of this workload leave no room for it"
         if hosts and is_own(kind) and not hosts.hosts_file.faults[kind.removeprefix(OWN)].stop:
             of_options = "it has no stop command, so the lab could not heal it"
-        on_link = bool(servers[1:]) and _takes(fault, "to", {"on": servers[0], "to": servers[1]}, topology)
+        on_link = bool(servers[1:]) and fault.takes_sides and not fault.why_impossible(topology)
         form = Form(
             kind,
             "A fault of your hosts file." if is_own(kind) else _first_line(fault),
@@ -110,23 +108,8 @@ def _first_line(fault: Fault) -> str:
 
 def _roles_of(fault: Fault, topology: Topology) -> list[str]:
     """Return the roles that the fault accepts in ``on``, by their names on the page."""
-    roles = [role for role, nodes in topology.roles.items() if _takes(fault, "on", {"on": nodes[0]}, topology)]
+    roles = [] if fault.why_impossible(topology) else fault.target_roles(topology)
     return [{TIKV: "kv", PD: "pd"}.get(role, role) for role in roles]
-
-
-def _takes(fault: Fault, key: str, given: Mapping[str, str], topology: Topology) -> bool:
-    """Return whether a fault reads a key of ``given``, and accepts its node, although it may need further keys."""
-
-    def complaint(table: Mapping[str, str]) -> str:
-        try:
-            fault.complete(table, topology)
-        except UsageError as error:
-            return str(error)
-        return ""
-
-    if fault.why_impossible(topology):
-        return False
-    return _NO_NODE in complaint({**given, key: _NO_NODE}) and given[key] not in complaint(given)
 
 
 def _field_of(parameter: Parameter) -> FormField:

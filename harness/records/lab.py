@@ -127,11 +127,12 @@ class Address(msgspec.Struct, frozen=True):
         return f"Address(port={self.port})"  # tracebacks of pytest show arguments
 
 
-class Note(msgspec.Struct, frozen=True, tag="note"):
-    """A user's text on the timeline."""
+class Note(msgspec.Struct, frozen=True, tag="note", omit_defaults=True):
+    """A user's text on the timeline, or the lab's own on an order that has ``failed`` outside the history."""
 
     time: int
     text: str
+    failed: bool = False
 
 
 class Rate(msgspec.Struct, frozen=True, tag="rate"):

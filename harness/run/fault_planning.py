@@ -41,6 +41,7 @@ from quorumquake.nemesis.schedule import (
     tightened,
 )
 from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.step_checks import require_listed_nodes
 from quorumquake.nemesis.waits import require_visible
 from quorumquake.workloads.parts.client import Keyspace
 
@@ -79,7 +80,10 @@ def make_schedule(
         if fault.kind in selection.skipped:
             reason = f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}"
             raise EnvironmentFailure(": ".join(filter(None, (fault.place, reason))))
-    return complete_schedule(options.faults, topology, options.time_limit_ns)
+        if options.has_written_faults:
+            require_listed_nodes(fault, topology)
+    schedule = complete_schedule(options.faults, topology, options.time_limit_ns)
+    return msgspec.structs.replace(schedule, is_written=options.has_written_faults)
 
 
 def _draw_faults(

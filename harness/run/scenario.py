@@ -5,8 +5,8 @@ Then come the faults. docs/scenarios.md describes the file.
 """
 
 import dataclasses
-import math
 import os
+import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, get_args
@@ -25,21 +25,20 @@ from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.input_limits import TOML_SIZE, open_regular, read_bytes
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.core.planned import PlannedFault, PlannedOp
+from quorumquake.harness.core.planned import PlannedOp
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.scenario_rates import rate_tables, with_rates
-from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
+from quorumquake.harness.run.scenario_waits import HEADER, needed_s, read_waits, waits_lines
+from quorumquake.harness.stored.scenario import upgrade_scenario
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import names_of
 from quorumquake.nemesis.scenario_faults import fault_tables, read_faults, time_text
 from quorumquake.nemesis.schedule import Schedule
-from quorumquake.nemesis.steps import REST_NS, longest_ns
 from quorumquake.workloads.parts.modes import MIXED_COMMITS
 from quorumquake.workloads.parts.registry import harmless_options, make_workload
 
@@ -212,7 +211,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     Raises:
         UsageError: the file is missing, damaged or of another version, or a value in it is wrong.
     """
-    content, places = _load(path)
+    content, places, has_header = _load(path)
     for name in ("nemesis", "nemesis-interval", "lease-step"):
         if name in typed:
             raise UsageError(f"--{name} does not go together with --scenario: the faults are in {path}")
@@ -235,14 +234,15 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     is_row = bool(faults) and ("workload" not in content or any(fault.order for fault in faults))
     if is_open := (outlasts or is_row) and "time-limit" not in {**typed, **options}:
         faults = read_faults(tables, places, None)
-        spec = spec_of(workload, typed, {**options, "time-limit": _needed_s(faults, spec)})
-    keeps_times = _keeps_times(content, path, faults, spec.time_limit_ns)
+        spec = spec_of(workload, typed, {**options, "time-limit": needed_s(faults, spec.time_limit_ns, where)})
+    keeps_times, keeps_targets = read_waits(content, faults, spec.time_limit_ns, where, has_header=has_header)
     operations = _tables(content, "operations", where) if "operations" in content else None
     spec = dataclasses.replace(
         spec,
         mapping=spec.mapping or str(content.get(MAPPING, "")),
         faults=faults,
         keeps_times=keeps_times,
+        keeps_targets=keeps_targets,
         ends_with_faults=is_open and keeps_times and operations is None,
         extends=spec.extends and not keeps_times,  # an extension would add faults that the file lacks
         operations=None if operations is None else _read_operations(operations, spec, where),
@@ -256,22 +256,6 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     return Scenario(spec, recorded, notes, _text(content, "title", where), scaled, written)
 
 
-def _needed_s(faults: Sequence[PlannedFault], spec: RunSpec) -> float:
-    """Return a time limit that suffices even for slow steps. Each outage adds the usual limit, for its calm."""
-    calms_ns = spec.time_limit_ns * sum(fault.kind in OUTAGE_KINDS for fault in faults)
-    return float(math.ceil((longest_ns(faults) + calms_ns + REST_NS) / SECOND))
-
-
-def _keeps_times(content: Mapping[str, Any], path: Path, faults: Sequence[PlannedFault], limit_ns: int) -> bool:
-    """Return whether a person has written the faults, or says so with ``waits``."""
-    ordered = next((fault for fault in faults if fault.order), None)
-    is_saved = not ordered and ("recorded" in content or were_drawn(faults, path, limit_ns))
-    waits = FLAG.read(content.get("waits", is_saved), f"{path}: waits")
-    if waits and ordered:
-        raise ordered.refusal("steps with a name or an order keep their times: omit `waits = true`")
-    return (bool(faults) or "waits" in content) and not waits
-
-
 def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
     """Return the paths of the servers' settings that lie beside the scenario, and not in the working directory."""
     files = {name: given[name] for name in _OF_FILES if isinstance(given.get(name), str)}
@@ -282,8 +266,8 @@ def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
-def _load(path: Path) -> tuple[dict[str, Any], list[str]]:
-    """Return the content of a scenario, and the place of each fault; no places if their lines are unclear."""
+def _load(path: Path) -> tuple[dict[str, Any], list[str], bool]:
+    """Return the content of a scenario, the place of each fault if that is clear, and whether it begins as saved."""
     data = read_bytes(path, TOML_SIZE, open_regular)
     content = parse_toml(data, str(path))
     if "scenario" not in content:
@@ -292,15 +276,19 @@ def _load(path: Path) -> tuple[dict[str, Any], list[str]]:
         raise UsageError(
             f"{path} has the format {content['scenario']!r}, and quorumquake {own_version()} reads only {FORMAT}"
         )
+    has_header = upgrade_scenario(content, data) or data.startswith(HEADER.encode())
     lines = lines_of_tables(data.decode("utf-8-sig"), "faults")
     is_clear = isinstance(tables := content.get("faults"), list) and len(tables) == len(lines)
-    return content, [f"{path}: line {line}" for line in lines if is_clear]
+    return content, [f"{path}: line {line}" for line in lines if is_clear], has_header
 
 
 def _text(content: Mapping[str, Any], key: str, where: str) -> str:
     text = content.get(key, "")
-    if key in content and not (isinstance(text, str) and text.isprintable() and 0 < len(text) <= _LONGEST_TEXT):
-        raise UsageError(f"{where}{key} must be a text in one line, of at most {_LONGEST_TEXT} characters")
+    if key in content and not (isinstance(text, str) and 0 < len(text) <= _LONGEST_TEXT):
+        raise UsageError(f"{where}{key} must be a text of 1 to {_LONGEST_TEXT} characters")
+    for place, letter in enumerate(text, start=1):
+        if unicodedata.category(letter) in ("Cc", "Zl", "Zp"):
+            raise UsageError(f"{where}{key} must be one line: remove its character {place}, U+{ord(letter):04X}")
     return text
 
 

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.formats import Content, Format, Step
+from quorumquake.harness.stored.scenario import name_other_side
 
 
 def _move_mode_of_spec(spec: Content) -> None:
@@ -18,8 +19,17 @@ def _only_report(spec: Content) -> None:
     spec["only_reports"] = True
 
 
+def _name_other_sides(spec: Content) -> None:
+    for holder in (spec, *spec.get("rows", ())):
+        for fault in holder.get("faults") or ():
+            name_other_side(fault["plan"])
+
+
 SPEC_FILE: Final = Format(
-    "the spec of a run", Step(1, _move_mode_of_spec), Step(2, _only_report, unless="only_reports")
+    "the spec of a run",
+    Step(1, _move_mode_of_spec),
+    Step(2, _only_report, unless="only_reports"),
+    Step(3, _name_other_sides, unless="keeps_targets"),
 )
 
 

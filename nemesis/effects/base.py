@@ -9,7 +9,7 @@ fields must be enough to undo the effect in another process.
 
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
-from typing import Any, ClassVar, Final, NamedTuple
+from typing import Any, ClassVar, Final, NamedTuple, cast
 
 import msgspec
 
@@ -138,6 +138,27 @@ class NodeEffect(Effect, frozen=True):
     def label(self) -> str:
         """The effect and its node: ``dead kv1``."""
         return f"{super().label} {self.node}"
+
+
+class GradedEffect(NodeEffect, frozen=True):
+    """An effect of which the worst one counts if several are on a resource, as on a link of the network."""
+
+    @property
+    def grade(self) -> int:
+        """Higher for a worse effect. Effects of one grade are interchangeable."""
+        return 0
+
+    async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+        """Put the worst effect in force, unless one of its grade is."""
+        old, new = (
+            max(cast("Sequence[GradedEffect]", effects), key=lambda effect: effect.grade, default=None)
+            for effects in (before, after)
+        )
+        if new is None:
+            return await self.undo(faults)
+        if old and old.grade == new.grade:
+            return Evidence(verified=True, measured={self.acts_on: "stays so, another fault holds it"})
+        return await new.apply(faults)
 
 
 async def reconcile(faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:

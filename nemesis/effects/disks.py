@@ -4,15 +4,20 @@ from typing import cast
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.faults import Outages
-from quorumquake.nemesis.effects.base import Harm, NodeEffect, Stage
+from quorumquake.nemesis.effects.base import GradedEffect, Harm, Stage
 
 
-class Stalled(NodeEffect, frozen=True):
+class Stalled(GradedEffect, frozen=True):
     """Writes to the node's disk wait; ``with_log``, those to its log too."""
 
     acts_on = "disk-access"
     stage = Stage.STALLED_DISKS
     with_log: bool = False
+
+    @property
+    def grade(self) -> int:
+        """A stall of the log too is worse."""
+        return self.with_log
 
     async def apply(self, faults: Faults) -> Evidence:
         """Block the writes."""
@@ -30,12 +35,17 @@ class Stalled(NodeEffect, frozen=True):
         return Harm(gone=[self.node])
 
 
-class Slowed(NodeEffect, frozen=True):
+class Slowed(GradedEffect, frozen=True):
     """The node may write to its disk only ``iops`` times a second."""
 
     acts_on = "disk-speed"
     stage = Stage.DISKS
     iops: int
+
+    @property
+    def grade(self) -> int:
+        """The lower limit is worse."""
+        return -self.iops
 
     async def apply(self, faults: Faults) -> Evidence:
         """Set the limit."""
@@ -51,7 +61,7 @@ class Slowed(NodeEffect, frozen=True):
         return Harm(weak=[self.node])
 
 
-class Filled(NodeEffect, frozen=True):
+class Filled(GradedEffect, frozen=True):
     """The node's disk is full, after ``reserve_ms`` with a part of its reserve left."""
 
     acts_on = "disk-space"

@@ -35,7 +35,7 @@ class Severed(Effect, frozen=True):
 
 
 class Degraded(Effect, frozen=True):
-    """The network of some nodes is degraded. If several effects name a node, the latest one counts."""
+    """The network of some nodes is degraded. A node has the worst loss, delay and rate of all that name it."""
 
     stage = Stage.LINKS
     nodes: tuple[str, ...]
@@ -65,7 +65,8 @@ class Degraded(Effect, frozen=True):
 
 
 def _degradations(effects: Sequence[Effect]) -> dict[str, Degradation]:
-    return {node: effect.how for effect in effects if isinstance(effect, Degraded) for node in effect.nodes}
+    named = [(node, effect.how) for effect in effects if isinstance(effect, Degraded) for node in effect.nodes]
+    return {node: Degradation.worst([how for other, how in named if other == node]) for node, _ in named}
 
 
 class Impaired(Effect, frozen=True):

@@ -16,10 +16,11 @@ from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.harness.stored.results import RESULTS_FILE
-from quorumquake.harness.stored.spec import spec_content
+from quorumquake.harness.stored.spec import SPEC_FILE, spec_content
 from quorumquake.harness.stored.tallies import TALLY_FILE
 from quorumquake.reports.drill.result import DrillResult
 from quorumquake.reports.fuzz.result import FuzzResult
@@ -182,3 +183,20 @@ def test_a_drill_gets_its_parts_and_loses_the_credentials_of_its_driver(read):
     drill = read(DRILL_FILE, content, DrillResult)
     assert drill.parts == [["store-dies", "zone-lost"], ["majority-lost"]]
     assert SECRET not in drill.settings["--driver"]
+
+
+@pytest.mark.parametrize(
+    "top", ["# Repeat this run: quorumquake run --scenario FILE", 'recorded = { by = "0.7.0+g94" }']
+)
+def test_a_saved_scenario_keeps_its_links_and_loses_its_idle_faults(tmp_path, top):
+    delay = '{ at = "1s", for = "2s", kind = "delay", on = "pds", direction = "both" }'
+    idle = '{ at = "1s", for = "2s", kind = "network", on = "kv1", loss_ppm = 0, delay_ms = 0 }'
+    (tmp_path / "old.toml").write_text(f"{top}\nscenario = 1\nwaits = false\nfaults = [{delay}, {idle}]\n")
+    (fault,) = read_scenario(tmp_path / "old.toml", {}).spec.faults or ()
+    assert fault.plan["to"] == "others"
+
+
+@pytest.mark.parametrize(("newer", "side"), [({}, "others"), ({"keeps_targets": False}, None)])
+def test_the_faults_of_an_older_spec_keep_their_links(newer, side):
+    spec = SPEC_FILE.upgrade({"rows": [{"faults": [{"plan": {"direction": "both"}}]}], **newer})
+    assert spec["rows"][0]["faults"][0]["plan"].get("to") == side

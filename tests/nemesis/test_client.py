@@ -75,8 +75,9 @@ def test_a_fault_can_aim_at_the_store_that_a_partition_cuts_off(cluster, nemesis
 
 
 def test_a_store_that_has_lost_only_pd_is_not_the_isolated_one(cluster, nemesis):
+    to_pds = {"to": "pds", "to_nodes": ["pd1", "pd2", "pd3"], "direction": "both"}
     cluster.run(nemesis.do("start-partition", id=1, on="one", nodes=["kv3"], direction="in"))
-    cluster.run(nemesis.do("start-partition", id=2, on="one", nodes=["kv2"], to="pds", direction="both"))
+    cluster.run(nemesis.do("start-partition", id=2, on="one", nodes=["kv2"], **to_pds))
     skew = {"id": 3, "on": "isolated", "key": 0, "nodes": ["kv1"], "offsets_ms": [-20_000]}
     assert cluster.run(nemesis.do("start-clock-skew", skew)).value["targets"] == ["kv3"]
 

@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.run.plan import make_spec
@@ -53,3 +55,17 @@ def test_a_node_that_is_down_loses_power_too_but_is_not_started_for_it(docker_li
     docker_like.run(main())
     assert cuts == [("kv1", 0), ("kv2", 500)]
     assert docker_like.abnormal() == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "method", "key"), [("disk-slow", "slow_disk", "iops"), ("cpu-starve", "limit_cpu", "percent")]
+)
+def test_the_worse_of_two_limits_counts(docker_like, monkeypatch, kind, method, key):
+    limits, change = [], getattr(docker_like.faults, method)
+    monkeypatch.setattr(docker_like.faults, method, lambda node, limit: limits.append(limit) or change(node, limit))
+    nemesis = docker_like.nemesis()
+    for number, limit in enumerate((5, 50)):
+        docker_like.run(nemesis.do(f"start-{kind}", {key: limit}, id=number, on="one", nodes=["kv1"]))
+    for number in range(2):
+        docker_like.run(nemesis.do(f"stop-{kind}", id=number))
+    assert limits == [5, 50, 0]

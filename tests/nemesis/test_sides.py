@@ -134,7 +134,6 @@ def test_a_side_that_is_chosen_at_the_time_avoids_the_other():
         ("partition", {"on": "kv1", "to": "zone=z"}, "zone=z"),
         ("partition", {"on": "kv1", "to": "kv2", "shape": "alone"}, "shape"),
         ("partition", {"on": "kv1", "direction": "up"}, "direction"),
-        ("network", {"on": "kv1", "to": "kv2"}, "changes no link"),
         ("network", {"on": "kv1", "to": "kv2", "duplicate_ppm": 5}, "whole nodes"),
         ("network", {"on": "kv1", "to": "kv2", "delay_ms": 20_000}, "delay_ms"),
     ],

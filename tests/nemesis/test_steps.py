@@ -81,7 +81,8 @@ def test_each_step_begins_exactly_when_its_order_says(tables, failing, took_s, i
                 assert times[WAIT_FOR, fault_id][0] == due
                 due = times[WAIT_FOR, fault_id][1]
             began = times["start-kill", fault_id][0]
-            assert due <= began <= due + SECOND  # an injection gives one of its kind a head start
+            repairs = [end for (f, _), (_, end) in times.items() if f == "stop-kill" and due < end <= began]
+            assert due <= began <= max([due, *repairs]) + SECOND  # an injection gives one of its kind a head start
             assert times["stop-kill", fault_id][0] >= began + table["for"] * SECOND
 
 

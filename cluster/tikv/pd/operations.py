@@ -211,7 +211,7 @@ class PdFaults:
         moved, _ = await self._await_order(region, key, lambda now: target in now.stores and source not in now.stores)
         return Evidence(moved, {"region": region.id, "from": self._store_name(source), "to": self._store_name(target)})
 
-    async def merge_region(self, key: bytes) -> Evidence:
+    async def merge_region(self, key: bytes, *, only: bool = False) -> Evidence:  # noqa: ARG002 (it takes no other)
         """Merge the region of ``key`` into a neighbour; return whether PD confirms the merge, with the region ids."""
         regions = await self._next_regions()
         at = next((i for i, region in enumerate(regions) if region.contains(self._api.encode(key))), None)

@@ -134,7 +134,7 @@ class VariantScenarios:
         spec = dataclasses.replace(self._spec_of(variant), operations=original.operations, rates=original.rates)
         if keeps_times(original):
             faults = without_orphans(fault for fault in original.faults or () if fault.kind in variant.kinds)
-            timing = {"keeps_times": original.keeps_times, "ends_with_faults": original.ends_with_faults}
+            timing = {name: getattr(original, name) for name in ("keeps_times", "keeps_targets", "ends_with_faults")}
             plan = plan_run(dataclasses.replace(spec, faults=faults, **timing))
             return scenario_of(plan.spec, plan.schedule)
         plan = plan_run(spec)

@@ -222,3 +222,24 @@ def test_a_fault_on_the_wrong_links_is_not_verified(play, monkeypatch):
             assert not (await delays.degrade_links(TO_N1, Degradation(loss_ppm=900_000), on=True)).verified
 
     play(body)
+
+
+def test_a_link_has_the_worse_of_its_own_delay_and_that_of_its_node(lab, networks, play):
+    n1, n2 = lab.nodes[:2]
+    link = Cut.one_way(["n1"], ["n2"])
+    of_netem = 100 * networks.capabilities()["delay"].available
+
+    async def body(delays):
+        async def queued_ms():
+            return (await delay_queue.read_table(n2) or {}).get(n1.address, 0)
+
+        assert (await delays.degrade(["n1"], late(100))).verified
+        assert (await delays.degrade_links(link, late(200), on=True)).verified
+        assert await queued_ms() == 200 - of_netem
+        assert (await delays.degrade(["n1"], Degradation())).verified
+        assert await queued_ms() == 200
+        assert (await delays.degrade(["n1"], late(100))).verified
+        assert (await delays.degrade_links(link, late(200), on=False)).verified
+        assert await queued_ms() == 100 - of_netem
+
+    play(body)

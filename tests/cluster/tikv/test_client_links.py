@@ -180,3 +180,19 @@ def test_a_cut_of_connections_asks_only_for_what_the_run_lacks(client, proxy, la
     links.proxy = proxy
     for found in (links.capabilities(client), ExternalCluster("pd://127.0.0.1:1", client, proxy).capabilities()):
         assert found[CUT_CONNECTIONS] == Capability(False, f"it needs {lacking}")
+
+
+def test_the_proxy_adds_only_what_is_worse_than_the_fault_of_the_node(monkeypatch):
+    monkeypatch.setattr(client_links, "TRAFFIC_S", 0)
+
+    async def work(links, ask):
+        route = links.proxy.routes["kv1"]
+        await (await ask("kv1"))
+        await links.degrade_clients(lost("kv1"), Degradation(600_000, 30_000_000), on=True)
+        links.allow_for("kv1", Degradation(500_000, 20_000_000))
+        found = [(link.loss_ppm, link.latency_s) for link in (route.requests, route.replies)]
+        assert found == [(200_000, 0.03), (200_000, 0.01)]
+        links.allow_for("kv1", Degradation())
+        assert (route.replies.loss_ppm, route.replies.latency_s) == (600_000, 0.03)
+
+    with_links(work)

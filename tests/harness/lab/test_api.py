@@ -34,6 +34,8 @@ def test_a_lab_works_inside_an_event_loop(capfd):
                 lab.wait_for("leaders-left", on="kv1")
                 with pytest.raises(qq.UsageError, match="confirmed=True"):
                     lab.inject("kill", on="kv2")
+            with pytest.raises(qq.UsageError, match="finite"):
+                lab.inject("kill", on="kv1", for_=float("nan"))
             lab.rate(30)
             lab.note("kv1 is back")
             with lab.fault("delay", on="kv2", for_="1s", delay_ms=20):
@@ -46,7 +48,8 @@ def test_a_lab_works_inside_an_event_loop(capfd):
         return lab
 
     lab = asyncio.run(notebook())
-    assert (lab.finished.results.valid, lab.finished.code) == (True, qq.ExitCode.VALID)
+    doubts = [verdict.checker for verdict in lab.finished.results.verdicts if verdict.valid is not True]
+    assert (doubts, lab.finished.code) == (["scenario"], qq.ExitCode.UNKNOWN)  # a wait has failed
     assert [fault.kind for fault in faults_of(lab.finished.history)] == ["kill", "delay"]
     assert lab.finished.folder.report.is_file()
     assert capfd.readouterr() == ("", "")

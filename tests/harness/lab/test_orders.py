@@ -69,6 +69,7 @@ WRONG = [
     (inject("pd-transfer", seconds=3), "no duration"),
     (inject("partition", "kv1", to="kv1"), "no link"),
     (inject("delay", "kv1", delay_ms="much"), "delay_ms"),
+    (inject("network", "kv1"), "loss_ppm"),
     (inject("network", "kv1", to="kv2", kbit=9), "--cluster docker"),
     (inject("disk-full", "kv1"), "simulated"),
     (inject("clock-drift", "kv1"), "--nemesis clock"),
@@ -150,7 +151,7 @@ def test_a_failed_fault_is_undone_and_stays_out_of_the_scenario(tmp_path, monkey
     assert faults_of(lab.finished.history)[0].end_ns < 2 * SECOND
     assert [fault.kind for fault in saved(lab).faults] == ["kill"]
     assert any("pause" in warning for warning in lab.finished.results.warnings)
-    assert lab.finished.code == ExitCode.VALID
+    assert (lab.finished.code, "pause" in lab.finished.results.verdicts[-1].note) == (ExitCode.UNKNOWN, True)
 
 
 @pytest.mark.long
@@ -163,7 +164,9 @@ def test_a_wait_is_answered_by_its_state_its_limit_or_the_end(tmp_path):
         (30, WaitFor(wait=left)),
         (31, End()),
     ]
-    assert outcomes(run_lab(tmp_path, script, **SMALL)) == ["failed", "done", "done", "failed", "done"]
+    lab = run_lab(tmp_path, script, **SMALL)
+    assert outcomes(lab) == ["failed", "done", "done", "failed", "done"]
+    assert (lab.finished.code, "leaders-left" in lab.finished.results.verdicts[-1].note) == (ExitCode.UNKNOWN, True)
 
 
 @pytest.mark.long

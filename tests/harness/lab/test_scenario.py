@@ -49,10 +49,12 @@ def test_random_orders_give_the_history_of_their_scenario(tmp_path, seed):
     times = sorted(draw.choice([draw.randint(1, 25), draw.uniform(1, 25)]) for _ in range(seed and 14))
     script = [*((at, random_order(draw)) for at in times), (26, End())]
     workload, options = ("bank", {"rate": 20}) if seed % 4 == 3 else (None, SMALL)
-    while True:  # a fault that has failed is in the history, but not in the scenario
+    while True:  # an order that has failed is not in the scenario
         lab = run_lab(tmp_path, script, workload, seed=seed, **options)
         answered = zip(script, lab.answers, strict=True)
-        failed = [step for step, answer in answered if isinstance(step[1], Inject) and answer.outcome == "failed"]
+        failed = [
+            step for step, answer in answered if isinstance(step[1], Inject | WaitFor) and answer.outcome == "failed"
+        ]
         if not failed:
             break
         script = [step for step in script if step not in failed]

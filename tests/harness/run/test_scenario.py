@@ -106,7 +106,7 @@ def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
     assert lines == [
         f"# quorumquake run --scenario {file}",
-        "5.000 s for 8.000 s kill the leader of key 0's region (else kv1)",
+        "5.000 s for 8.000 s kill the leader of key 0's region",
         "6.500 s for 4.000 s kill kv3",
         "7.000 s for 23.000 s pause some: kv1, pd2",
         "20.000 s for 2.000 s clock-skew pds: pd1, pd2, pd3; offsets_ms -5000, -5000, -5000",
@@ -118,7 +118,7 @@ def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
     [
         ("scenario = 1", "scenario = 2", f"has the format 2, and quorumquake {own_version()} reads only 1"),
         ("scenario = 1", "", "is not a scenario: the line `scenario = 1` is missing"),
-        ('workload = "append"', "workload = 7", "workload must be a text in one line"),
+        ('workload = "append"', "workload = 7", "workload must be a text"),
         ('workload = "append"', 'workload = "apend"', "unknown workload 'apend'; did you mean 'append'?"),
         ("seed = 4", "sede = 4", "unknown key 'sede'; did you mean 'seed'?"),
         ("seed = 4", 'seed = "x"', "seed must be a whole number from 0 to 9007199254740991, not 'x'"),

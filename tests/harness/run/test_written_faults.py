@@ -70,23 +70,24 @@ def test_written_faults_keep_their_times_on_a_real_cluster(faults, starts, stops
     assert [second for second, f in steps if f.startswith("stop-")] == stops
 
 
-def test_a_run_is_unknown_if_one_written_fault_is_missing(written):
-    everywhere = '{ at = "0.5s", for = "3s", kind = "kill", on = "all" }'
-    results, history = simulate_and_judge(written(everywhere, KILL))
-    assert [fault.verified for fault in faults_of(history)] == [True, False]
-    assert (results.valid, results.exit_code) == ("unknown", 3)
-    assert [each.note.partition(":")[0] for each in results.verdicts if each.checker == "scenario"] == [
-        "fault 2 (kill at 1.000 s) was not verified"
+def test_a_step_that_waits_for_a_slow_repair_keeps_its_order_and_overlaps():
+    faults = [("kill", 5, 10), ("partition", 6, 11), ("pause", 15, 10), ("split", 17, 0)]
+    assert steps_on_a_stuck_cluster(faults, took_s=4)[2:6] == [
+        (15, "stop-kill"),
+        (19, "start-pause"),
+        (19, "stop-partition"),
+        (23, "split"),
     ]
 
 
-def test_a_written_fault_that_came_late_is_named(written):
-    before = '{ at = "1s", for = "1.5s", kind = "kill", on = "all" }'
-    results, _ = simulate_and_judge(
-        written(before, '{ at = "1.5s", for = "4s", kind = "pause", on = "kv1" }', limit="6s")
-    )
-    assert "fault 2 (pause at 1.500 s) began 2.0 s late" in results.warnings
-    assert "scenario" not in [each.checker for each in results.verdicts]
+def test_a_run_is_unknown_if_one_written_fault_is_missing(written):
+    slow = '{ at = "1s", for = "2s", kind = "disk-latency", on = "kv1" }'
+    results, history = simulate_and_judge(written('{ at = "0.5s", kind = "kill", on = "kv1" }', slow))
+    assert [fault.verified for fault in faults_of(history)] == [True, False]
+    assert (results.valid, results.exit_code) == ("unknown", 3)
+    assert [each.note.partition(":")[0] for each in results.verdicts if each.checker == "scenario"] == [
+        "fault 2 (disk-latency at 1.000 s) was not verified"
+    ]
 
 
 @pytest.mark.parametrize(
