@@ -15,6 +15,7 @@ from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.stored.drill import DRILL_FILE
@@ -200,3 +201,13 @@ def test_a_saved_scenario_keeps_its_links_and_loses_its_idle_faults(tmp_path, to
 def test_the_faults_of_an_older_spec_keep_their_links(newer, side):
     spec = SPEC_FILE.upgrade({"rows": [{"faults": [{"plan": {"direction": "both"}}]}], **newer})
     assert spec["rows"][0]["faults"][0]["plan"].get("to") == side
+
+
+def test_a_remark_on_a_slow_harness_becomes_a_flag(read):
+    content = stored("9445bb34/drill/payments/20270109T134952Z-seed5/results.json")
+    assert not table_of(read(RESULTS_FILE, content, Results)).rows[0].is_harness_limit
+    row = next(verdict for verdict in content["verdicts"] if verdict["checker"] == "drill")["details"]["table"]["rows"][
+        0
+    ]
+    row["remarks"] = ["The harness was a limit: 40 payments began late or never, although clients were free."]
+    assert table_of(read(RESULTS_FILE, content, Results)).rows[0].is_harness_limit
