@@ -1,18 +1,16 @@
 """The payments and the reads of a drill as columns. Times are in ns."""
 
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
-from quorumquake.checkers.run.write_outages import lacked_service
+from quorumquake.checkers.outages.writes import lacked_service
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import DUE, FAIL, READ, Op
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-
-NEVER: Final = 2**62  # leaves room to add a time
 
 
 class NamesAccounts(Protocol):
@@ -42,6 +40,11 @@ class Attempts(NamedTuple):
     accounts: Longs
     ids: Longs
     amounts: Longs
+
+    @property
+    def touched(self) -> tuple[Longs, Longs]:
+        """The positions of the operations and their accounts, in pairs."""
+        return np.repeat(np.arange(len(self.accounts)), self.accounts.shape[1]), self.accounts.ravel()
 
     def where(self, mask: Mask) -> Attempts:
         """Return the operations that the mask selects."""

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.drill.attempts import NEVER, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.attempts import NamesAccounts, attempts_of
 from quorumquake.checkers.drill.disaster.aftermath import with_aftermath
 from quorumquake.checkers.drill.down import Downtime
 from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, times_of
@@ -13,6 +13,7 @@ from quorumquake.checkers.drill.meter import Meter, row_times
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.drill.service import Load, has_failures, why_no_baseline
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.checkers.payments.audit import audit_of
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import READ

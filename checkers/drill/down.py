@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
-from quorumquake.checkers.drill.attempts import NEVER
 from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
-from quorumquake.checkers.drill.outages import SHORTEST, Outage, Region, find_outages, overlapping_joined
+from quorumquake.checkers.outages.detector import SHORTEST, Outage, find_outages, overlapping_joined
+from quorumquake.checkers.outages.regions import NEVER, Region
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.entries import Forced

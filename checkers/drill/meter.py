@@ -3,15 +3,15 @@
 from dataclasses import dataclass
 from typing import Final
 
-from quorumquake.checkers.drill.attempts import NEVER, Attempts
+from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.drill.disaster.aftermath import down_until_recovered
 from quorumquake.checkers.drill.down import Downtime, measure_down, remarks_on
 from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, seconds
 from quorumquake.checkers.drill.money import Money
-from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.drill.service import Load, flattering_p99, patience_of, strained
 from quorumquake.checkers.drill.steps import steps_of
+from quorumquake.checkers.outages.regions import NEVER, regions_of
 from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.disasters import DISASTERS
@@ -50,7 +50,7 @@ class Meter:
 
     def _down(self, attempts: Attempts, times: FailureTimes) -> Downtime:
         near = attempts.where((attempts.end >= times.start - CONTEXT_NS) & (attempts.start < times.limit))
-        regions = regions_of(near, self.record.snapshots, times.start, times.end)
+        regions = regions_of(near, near.touched, self.record.snapshots, times.start, times.end)
         return (down_until_recovered if self.is_final else measure_down)(regions, times, patience_of(self.baseline))
 
     def row(self, started: Started, ended: Ended, writes: Downtime, period: tuple[int, int]) -> Row:

@@ -8,8 +8,9 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.drill.after_repair import LONGEST_CURVE_S
-from quorumquake.checkers.drill.attempts import NEVER, Attempts
-from quorumquake.checkers.drill.outages import SHORTEST, Outage
+from quorumquake.checkers.drill.attempts import Attempts
+from quorumquake.checkers.outages.detector import Outage, patience_for
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -22,7 +23,6 @@ _DEAD_SHARE: Final = 0.5  # of the payments; if more fail without a fault, an ou
 _LATE_NS: Final = 100 * MILLISECOND
 _LEAST_IDLE: Final = 0.1
 _MOST_HARNESS: Final = 0.9
-_LEAST_PATIENCE_NS: Final = 250 * MILLISECOND
 _CURVE_BEFORE_S: Final = 5
 
 
@@ -118,7 +118,7 @@ def strained(begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
 def patience_of(baseline: Service | None) -> int:
     """Return the time in ns after which a payment without an answer counts as blocked, and not merely as slow."""
     usual = baseline and (baseline.p99 or baseline.p50)
-    return min(max(round(2 * (usual or 0) * SECOND), _LEAST_PATIENCE_NS), SHORTEST)
+    return patience_for(round((usual or 0) * SECOND))
 
 
 def has_failures(service: Service) -> bool:

@@ -7,13 +7,14 @@ from typing import Final
 import numpy as np
 from msgspec.structs import replace
 
-from quorumquake.checkers.drill.attempts import NEVER, Attempts, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.attempts import Attempts, NamesAccounts, attempts_of
 from quorumquake.checkers.drill.failure_times import NoFigures, require_sound, times_among
 from quorumquake.checkers.drill.meter import CONTEXT_NS, Meter
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.drill.service import Load, has_failures, is_dead
 from quorumquake.checkers.lab.course import CALM_NS, Course
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.checkers.payments.audit import Audit, audit_of
 from quorumquake.harness.core.op import HEAL_ALL, READ, REQUESTS, Op
 from quorumquake.harness.core.record import UnusableRecord

@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.checkers.drill.attempts import NEVER
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.costs import Group
 from quorumquake.harness.records.lab import Rate

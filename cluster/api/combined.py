@@ -1,7 +1,7 @@
 """Presents the parts that inject a cluster's faults as one object."""
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from quorumquake.cluster.api.cluster import INJECTIONS, Capability
@@ -112,6 +112,10 @@ class CombinedFaults:
     def leaders(self) -> Mapping[str, str]:
         """Map ``pd`` and ``region ID`` to the node that leads each; empty if no injector tracks leaders."""
         return ask() if (ask := self.find("leaders")) else {}
+
+    def region_starts(self) -> Sequence[bytes] | None:
+        """Return the keys at which regions begin; None if no injector knows."""
+        return ask() if (ask := self.find("region_starts")) else None
 
     async def replica_count(self) -> int | None:
         """Return how many replicas each region should have; None if no injector knows."""

@@ -123,6 +123,10 @@ class Leaders(Protocol):
         """Map ``pd``, and ``region ID`` for each region that has a leader, to the name of the leading node."""
         ...
 
+    def region_starts(self) -> Sequence[bytes] | None:
+        """Return the clients' keys at which regions begin, as of the last ``look``; None if that is not certain."""
+        ...
+
     def pd_leader(self) -> str | None:
         """Return the PD member that leads."""
         ...

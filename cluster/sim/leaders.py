@@ -87,6 +87,11 @@ class SimLeaders(CombinedFaults):
                 found[f"region {region.id}"] = leader
         return found
 
+    def region_starts(self) -> Sequence[bytes] | None:
+        """Return the first key of each region; None if the running servers do not have all regions."""
+        regions = self._regions()
+        return [region.start for region in regions] if regions and regions[-1].end == wire.INFINITY else None
+
     # Changes.
 
     async def transfer_pd_leader(self) -> Evidence:

@@ -10,9 +10,10 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.library.blame import is_only_of_cluster
 from quorumquake.checkers.older_histories import missing_checks
+from quorumquake.checkers.outages.writes import Layout
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.checkers.run.write_outages import Layout, RegionWrites, write_outage_details, writes_by_region
+from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_details, writes_by_region
 from quorumquake.harness.check.verdicts import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
@@ -25,6 +26,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.tested_system import OTHER_SYSTEMS, system_of
@@ -154,17 +156,17 @@ class Check:
             results.verdicts.append(Verdict("models", "unknown", note=note))
         for verdict in results.verdicts:
             if verdict.checker == Stats.name and is_whole and not in_progress:
-                verdict.details = verdict.details | write_outage_details(self.writes(history))
+                verdict.details = verdict.details | write_outage_details(self.writes(history, folder))
         return merged(results, results.verdicts, history)
 
-    def writes(self, history: History, *, is_whole: bool = True) -> list[RegionWrites] | None:
+    def writes(self, history: History, folder: RunFolder | None, *, is_whole: bool = True) -> list[RegionWrites] | None:
         """Return when each region of TiKV took writes; None if the history does not show that."""
         if self.spec.system_name in OTHER_SYSTEMS:
             return None
         traits = traits_of(self.workload)
         try:
             layout = Layout(traits.keys_to_write, traits.stored_key, sorted(self.workload.split_keys()))
-            return writes_by_region(history, layout, is_whole=is_whole)
+            return writes_by_region(history, layout, Borders(self.workload).read(folder), is_whole=is_whole)
         except Exception:  # noqa: BLE001 (a user's workload may raise anything, and a measure must not cost the verdict)
             return None
 

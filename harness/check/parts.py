@@ -43,12 +43,12 @@ class Checked(NamedTuple):
 def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
     """Check the history of one epoch (a part of a long run); return its results and its summary statistics."""
     results = check.diagnose(check.history(history, run, is_whole=False), history, run)
-    return Checked(results, _summary_of(check, history))
+    return Checked(results, _summary_of(check, history, run))
 
 
-def _summary_of(check: Check, history: History) -> EpochSummary:
+def _summary_of(check: Check, history: History, run: RunFolder) -> EpochSummary:
     summary = summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
-    summary.writes = check.writes(history, is_whole=False)
+    summary.writes = check.writes(history, run, is_whole=False)
     return summary
 
 
@@ -79,7 +79,7 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
             if summary := _read_summary(epoch):
                 outline.add(epoch.number, summary)
             elif history := check.load(epoch):
-                outline.add(epoch.number, _summary_of(check, history))
+                outline.add(epoch.number, _summary_of(check, history, folder))
     return outline
 
 

@@ -8,12 +8,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.drill.attempts import NEVER, NamesAccounts
+from quorumquake.checkers.drill.attempts import NamesAccounts
 from quorumquake.checkers.drill.meter import CONTEXT_NS
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.lab.costs import Lab, fault_id
 from quorumquake.checkers.lab.course import Course
 from quorumquake.checkers.lab.recent import Recent
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import HEAL_ALL, NEMESIS, READ, Op
 from quorumquake.harness.core.time import SECOND

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Final
 
+from quorumquake.checkers.outages.writes import Layout
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.checkers.run.write_outages import Layout
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.errors import describe
@@ -20,6 +20,7 @@ from quorumquake.harness.live.faults import RecentFaults
 from quorumquake.harness.live.load import RecentLoad
 from quorumquake.harness.live.servers import RecentServers
 from quorumquake.harness.live.snapshots import remove_snapshot, write_snapshot
+from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
 from quorumquake.workloads.parts.registry import traits_of
@@ -47,7 +48,8 @@ class Live(Feature):
         traits = traits_of(run.workload)
         self._split_keys = sorted(run.workload.split_keys())
         layout = Layout(traits.keys_to_write, traits.stored_key, self._split_keys)
-        self._load = RecentLoad(layout if self.spec.system_name == "tikv" else None)
+        changes = partial(Borders(run.workload).read, run.folder)
+        self._load = RecentLoad(layout if self.spec.system_name == "tikv" else None, changes)
         self._faults = RecentFaults(run.schedule)
         self._servers = RecentServers(run.cluster, self.settings.live_watch)
         self.settings.sample_listeners.append(partial(self._guarded, self._servers.add))

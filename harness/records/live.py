@@ -80,8 +80,8 @@ class Region(msgspec.Struct, frozen=True):
 
     Attributes:
         id: according to PD; 0 if that is not known. After a merge, several have the same one.
-        writes: a letter for each second of ``Load``: ``+`` if a write succeeded, ``-`` if writes only failed or
-            waited, and ``.`` if none was tried.
+        writes: a letter for each second of ``Load``: ``-`` if it, or a part that has split off, had an outage;
+            otherwise ``+`` if a write succeeded, and ``.`` if none did.
     """
 
     id: int

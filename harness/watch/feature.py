@@ -10,6 +10,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, Feature, StopMode
+from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.series import SERIES, Sample
 from quorumquake.harness.watch.beginning import warnings_at_start
 from quorumquake.harness.watch.leaders import record_leaders
@@ -79,8 +80,9 @@ class Watching(Feature):
     async def _record(self, clock: Clock) -> None:
         run = self.run
         assert run.folder is not None
+        borders = Borders(run.workload) if self._watch else None
         async with asyncio.TaskGroup() as group:
-            group.create_task(record_leaders(run.cluster.faults, run.folder, clock, run.warn))
+            group.create_task(record_leaders(run.cluster.faults, run.folder, clock, run.warn, borders))
             if self._live_watch:
                 group.create_task(self._keep_fresh(self._live_watch, clock))
             if self._watch and not run.cluster.deterministic:

@@ -1,4 +1,4 @@
-"""Records which nodes lead, in ``leaders.jsonl``. This does not affect the history of a simulation."""
+"""Records which nodes lead, and where regions begin. This does not affect the history of a simulation."""
 
 from collections.abc import Callable
 from typing import NoReturn
@@ -7,16 +7,25 @@ from quorumquake.cluster.api import Faults
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.borders import BORDERS, Borders
 from quorumquake.harness.records.leaders import EVERY_NS, LEADERS, changes
 
 
-async def record_leaders(faults: Faults, folder: RunFolder, clock: Clock, warn: Callable[[str], None]) -> NoReturn:
-    """Refresh the leaders at which faults aim once a second, and record their changes. Warn of the first gap."""
+async def record_leaders(
+    faults: Faults, folder: RunFolder, clock: Clock, warn: Callable[[str], None], borders: Borders | None = None
+) -> NoReturn:
+    """Refresh the leaders at which faults aim once a second, and record their changes. Warn of the first gap.
+
+    The same looks show the splits and merges of the workload's ``borders``.
+    """
     known: dict[str, str] = {}
     failed = False
     while True:
         try:
+            began = clock.now()
             await faults.look()
+            if borders and (change := borders.change(faults.region_starts(), began, clock.now())):
+                BORDERS.append(folder, [change])
             now = dict(faults.leaders())
             if found := changes(known, now, clock.now()):
                 LEADERS.append(folder, found)

@@ -29,6 +29,7 @@ from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
+from quorumquake.harness.records.borders import BORDERS
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.series import SERIES
 from quorumquake.harness.stored.formats import Content
@@ -81,6 +82,7 @@ class CleanCopy:
         self._copy(_clean_scenario, source.scenario)
         self._copy(_clean_shrunk, source.path / SHRUNK)
         self._copy(self._clean_json_lines, source.history, source.epochs / COMMON, LEADERS.path(source))
+        self._copy(self._clean_json_lines, BORDERS.path(source))
         for epoch in (EpochFolder(source, number) for number in epochs):
             self._copy(self._clean_json_lines, epoch.history, epoch.compressed)
             self._copy(self._clean_json, epoch.results)

@@ -10,7 +10,6 @@ from quorumquake.checkers.client_library import CLIENT_LIBRARY
 from quorumquake.checkers.library.blame import CLIENT_DAMAGE
 from quorumquake.checkers.models import weakest_broken
 from quorumquake.checkers.run.stats import NOTABLE_NS
-from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.text import (
     count,
@@ -44,7 +43,13 @@ from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.terminal.text_page import MARGIN, NBSP, Page
 from quorumquake.reports.upgrade.words import upgrade_lines
 from quorumquake.reports.words.advisory import finding_sentence
-from quorumquake.reports.words.faults import earlier_outage_words, outage_faults, write_outage_words
+from quorumquake.reports.words.faults import (
+    earlier_outage_words,
+    has_other_length,
+    outage_faults,
+    untabled_outage,
+    write_outage_words,
+)
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.leading import with_leading_first
 from quorumquake.reports.words.model_table import as_text, boundary_words, promised, read_levels, scope_words
@@ -226,7 +231,7 @@ def _add_operations(page: Page, outcomes: tuple[int, int, int], seen: Overview |
 
 def _add_availability(page: Page, results: Results, seen: Overview, leaders: Sequence[LeaderChange]) -> None:
     """Add how long the cluster served, and the longest outages, slowest recovery and changes of leaders, if any."""
-    if words := write_outage_words(write_outage_in(results), seen.causes):
+    if words := write_outage_words(untabled_outage(results), seen.causes):
         page.entry("writes", f"the longest outage took {words}")
         page.add(earlier_outage_words(results), indent=MARGIN)
     if seen.served_share is not None:
@@ -234,8 +239,8 @@ def _add_availability(page: Page, results: Results, seen: Overview, leaders: Seq
     if seen.longest_outage is not None and seen.outages:
         outage = seen.longest_outage
         cause = f" ({outage_faults(outage)})" if outage.faults or outage.last else ""
-        words = f"no operation succeeded for {duration(outage.length)}, from {instant(outage.begin)} on{cause}"
-        page.entry("outage", words)
+        took = "for a time" if has_other_length(outage, results) else f"for {duration(outage.length)}"
+        page.entry("outage", f"no operation succeeded {took}, from {instant(outage.begin)} on{cause}")
     recoveries = [(fault.recovery.last_ns or 0, fault) for fault in seen.faults if fault.recovery]
     slowest, fault = max(recoveries, key=lambda entry: entry[0], default=(0, None))
     if fault is not None and slowest > NOTABLE_NS:

@@ -60,7 +60,7 @@ from quorumquake.reports.statistics.overview import Overview, overview
 from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.timeline.embed import build_timeline
 from quorumquake.reports.timeline.payload import PARALLEL_ENTRIES
-from quorumquake.reports.words.faults import earlier_outage_words, write_outage_words
+from quorumquake.reports.words.faults import earlier_outage_words, untabled_outage, write_outage_words
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.leading import with_leading_first
 from quorumquake.reports.words.operations import OpView, Traces
@@ -265,7 +265,7 @@ def _render(
         placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
     story_leads = leads(values["story"], results)
     results = beside_story(results, values["story"])
-    write_outage = write_outage_in(results)
+    write_outage = untabled_outage(results)
     return render_page(
         "run/page",
         headline(results),

@@ -10,7 +10,6 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import after_gist
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
-from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.checkers.stalls.checker import NAME as PROGRESS
 from quorumquake.checkers.stalls.checker import UNJUDGED
 from quorumquake.harness.core.command_text import command_text
@@ -33,7 +32,7 @@ from quorumquake.reports.upgrade.words import anomaly_words, steps_in, upgrade_l
 from quorumquake.reports.words.advice import advice_on
 from quorumquake.reports.words.advisory import reported_notice
 from quorumquake.reports.words.blame import origin_words
-from quorumquake.reports.words.faults import in_force_words, write_outage_words
+from quorumquake.reports.words.faults import has_other_length, in_force_words, untabled_outage, write_outage_words
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.leading import leading
 from quorumquake.reports.words.model_table import boundary
@@ -178,11 +177,12 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
     if selects := Selects.of(results):
         screen.fact("selects", selects.totals())
     screen.optional("upgrade", upgrade_lines(results)[0] if steps_in(results) else "")
-    if words := write_outage_words(write_outage_in(results), seen.causes):
+    if words := write_outage_words(untabled_outage(results), seen.causes):
         screen.fact("writes", f"the longest outage took {words}")
     if seen.served_share is not None:
         outage = seen.longest_outage if seen.outages else None
-        longest = f"; no operation succeeded for up to {duration(outage.length)}" if outage else ""
+        is_other = outage is not None and not has_other_length(outage, results)
+        longest = f"; no operation succeeded for up to {duration(outage.length)}" if outage and is_other else ""
         screen.optional("served", served_words(seen.served_share) + longest)
     if results.reach:
         events = [event_count(row, times) for row in ROWS if (times := results.reach.counts.get(row))]

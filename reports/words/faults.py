@@ -7,12 +7,14 @@ Measurements are any JSON object. Keys named ``before``, ``during`` or ``after``
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from quorumquake.checkers.outages.writes import WriteOutage
 from quorumquake.checkers.run.stats import NOTABLE_NS, Outage, with_causes
-from quorumquake.checkers.run.write_outages import WriteOutage, write_outage_in
+from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.text import count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
+from quorumquake.harness.records.costs import costs_of
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 
@@ -58,8 +60,27 @@ def write_outage_words(outage: WriteOutage | None, faults: Sequence[InjectedFaul
     cause = f"under {fault_names(found.faults)}" if found.faults else "without a fault"
     if not found.faults and found.last is not None:
         cause = f"{duration(found.begin - found.last.end_ns)} after {fault_names([found.last])} had ended"
-    where = "any region" if outage.key is None else f"the region of key {printable(str(outage.key), 40)}"
-    return f"{duration(outage.length)} {cause}: no write to {where} succeeded ({period(found.begin, found.end)})"
+    where = "all writes" if outage.key is None else f"writes to the region of key {printable(str(outage.key), 40)}"
+    return f"{duration(outage.length)} {cause}: {where} failed or waited ({period(found.begin, found.end)})"
+
+
+def untabled_outage(results: Results) -> WriteOutage | None:
+    """Return the longest outage of writes, unless the table of a drill or a lab has it or a longer one.
+
+    That table counts from the fault and gives bounds, so a second figure would only seem to contradict it.
+    """
+    outage, table, costs = write_outage_in(results), table_of(results), costs_of(results)
+    rows = [*(table.rows if table else ()), *(group.row for group in (costs.groups if costs else ()))]
+    downs = [row.down.seconds.most * SECOND for row in rows if row.down]
+    return None if outage and any(outage.length <= down + NOTABLE_NS for down in downs) else outage
+
+
+def has_other_length(outage: Outage, results: Results) -> bool:
+    """Whether the line or the table on the outages of writes covers this time without any success."""
+    writes = write_outage_in(results)
+    if writes is None:
+        return False
+    return untabled_outage(results) is None or (writes.begin_ns < outage.end and outage.begin < writes.end_ns)
 
 
 def earlier_outage_words(results: Results) -> str:

@@ -11,8 +11,9 @@ from quorumquake.checkers.drill.disaster.promise import promise_of
 from quorumquake.checkers.drill.disaster.timestamps import timestamps_of
 from quorumquake.checkers.drill.down import Downtime, measure_down
 from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
-from quorumquake.checkers.drill.outages import Outage, Region
 from quorumquake.checkers.drill.record import DrillRecord
+from quorumquake.checkers.outages.detector import Outage
+from quorumquake.checkers.outages.regions import Region
 from quorumquake.checkers.payments.audit import Audit
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND

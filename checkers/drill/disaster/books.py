@@ -6,8 +6,8 @@ import numpy as np
 
 from quorumquake.checkers.arrays import places_in, rows_of
 from quorumquake.checkers.bank.columns import READ
-from quorumquake.checkers.drill.attempts import NEVER
 from quorumquake.checkers.drill.disaster.promise import Promise
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.checkers.payments.audit import ACCOUNT, CHANGE, Audit
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.history.columns import OK_CODE

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
-from quorumquake.checkers.drill.attempts import NEVER
 from quorumquake.checkers.drill.record import DrillRecord
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.drill.disaster_entries import Apart, State

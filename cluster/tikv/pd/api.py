@@ -20,7 +20,7 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.pd.locations import Location, distance, location_of
 from quorumquake.cluster.tikv.settings.disk_size import is_low_space
 from quorumquake.harness.core.sizes import parse_size
-from quorumquake.harness.core.stored_keys import encode_key
+from quorumquake.harness.core.stored_keys import decode_key, encode_key
 from quorumquake.harness.system.aio import until
 
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
@@ -174,6 +174,11 @@ class PdApi:
         if self._key_prefix is None:
             raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
         return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
+
+    def decode(self, bound: bytes) -> bytes:
+        """Return the client's key at a bound of a region, which ``regions`` has returned."""
+        prefix = self._key_prefix or b""
+        return bound if self.access.raw and not prefix else decode_key(bound).removeprefix(prefix)
 
     # Queries.
 

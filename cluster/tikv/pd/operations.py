@@ -116,6 +116,12 @@ class PdFaults:
                 found[f"region {region.id}"] = self._stores[region.leader]
         return found
 
+    def region_starts(self) -> list[bytes] | None:
+        """Return where regions begin. A new leader of PD may list old regions without leaders, which gives None."""
+        if self._pd_leader is None or not self._regions or not all(region.leader for region in self._regions):
+            return None
+        return [self._api.decode(border) for region in self._regions for border in (region.start, region.end)]
+
     async def transfer_pd_leader(self) -> Evidence:
         """Make PD's leader resign; return whether another member took over, with both names."""
         before = await self._api.leader()

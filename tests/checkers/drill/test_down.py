@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.drill.down import measure_down, remarks_on
 from quorumquake.checkers.drill.failure_times import FailureTimes
-from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.service import Load
+from quorumquake.checkers.outages.regions import regions_of
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.drill.entries import Forced, Regions, Strain
@@ -67,7 +67,8 @@ def columns(made):
 
 def measure(made, looks=FOUR_REGIONS, *, injection=(FAULT, FAULT), has_steps=False):
     times = FailureTimes(*map(ns, (*injection, REPAIR, REPAIR, END, END + DEADLINE)), has_steps=has_steps)
-    return measure_down(regions_of(columns(made), looks, times.start, times.end), times, SECOND // 4)
+    made = columns(made)
+    return measure_down(regions_of(made, made.touched, looks, times.start, times.end), times, SECOND // 4)
 
 
 def assert_down(found, state, seconds, within=1.0):
@@ -227,7 +228,7 @@ def with_steps(outages, faults, forced=()):
     bounds = map(ns, (start, start, repair, repair, END, END + DEADLINE))
     times = FailureTimes(*bounds, has_steps=len(faults) > 1, faults=injected, forced=spans)
     made = columns(payments(*((EVERY, *outage) for outage in outages)))
-    return measure_down(regions_of(made, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
+    return measure_down(regions_of(made, made.touched, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """The longest outage of writes to one region. Times are in seconds."""
 
+import bisect
 import itertools
 import re
 
@@ -7,9 +8,9 @@ import msgspec
 import numpy as np
 import pytest
 
+from quorumquake.checkers.outages.writes import Layout
 from quorumquake.checkers.run.write_outages import (
     WRITE_OUTAGE,
-    Layout,
     write_outage_details,
     write_outage_in,
     writes_by_region,
@@ -22,6 +23,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.gate.limits import GateLimit, limited
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.borders import BorderChange
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.statistics.measures import measure_writes
@@ -60,8 +62,10 @@ UNAVAILABLE = {"outcome": FAIL, "error": ["unavailable", "no leader"], "every": 
     [
         (calls(10, 30, **UNAVAILABLE), (10, 30, 1)),
         (calls(10, 11, outcome=INFO, error="timeout", took=25), (10, 30, 1)),
-        (calls(10, 10.1, took=12), (10, 22, 1)),
-        ([*calls(10, 30, **UNAVAILABLE), *calls(18, 18.1, key=5)], (18, 30, 1)),
+        (calls(10, 11, took=12), (10, 23, 1)),
+        (calls(10, 10.1, took=12), None),  # one write may wait for a lock
+        ([*calls(10, 30, **UNAVAILABLE), *calls(18, 18.1, key=5)], (10, 30, 1)),  # a lone success
+        ([*calls(10, 30, **UNAVAILABLE), *calls(18.01, 18.06, key=5, every=0.02)], (18, 30, 1)),
         ([*calls(10, 14, **UNAVAILABLE), *calls(24, 30, **UNAVAILABLE)], (24, 30, 1)),
         ([], None),
         (calls(10, 30, outcome=FAIL, error="write-conflict", took=3), None),
@@ -72,6 +76,30 @@ UNAVAILABLE = {"outcome": FAIL, "error": ["unavailable", "no leader"], "every": 
 )
 def test_only_writes_that_lacked_service_make_an_outage(ops, outage):
     assert longest(writes_by_region(history_of([*AROUND, *ops]), LAYOUT)) == outage
+
+
+KEY_5 = REGISTER.stored_key(5, 0)
+SPLIT = BorderChange(4 * SECOND, 5 * SECOND, [KEY_5], [])
+
+
+@pytest.mark.parametrize(
+    ("changes", "outage"),
+    [
+        ([], None),
+        ([SPLIT], (10, 30, 1)),
+        ([BorderChange(14 * SECOND, 15 * SECOND, [KEY_5], [])], (14, 30, 1)),
+        ([SPLIT, BorderChange(19 * SECOND, 20 * SECOND, [], [KEY_5])], (10, 20, 1)),
+        ([SPLIT, BorderChange(6 * SECOND, 7 * SECOND, [], [KEY_5])], None),
+    ],
+)
+def test_a_success_ends_an_outage_only_of_keys_that_are_in_its_region_then(changes, outage):
+    ops = [*AROUND, *calls(10, 30, **UNAVAILABLE), *calls(0, 40, key=5, every=0.02)]
+    assert longest(writes_by_region(history_of(ops), LAYOUT, changes)) == outage
+
+
+def test_few_attempts_show_the_whole_outage():
+    ops = [*calls(0, 12, every=3), *calls(12, 30, **UNAVAILABLE | {"every": 3}), *calls(30, 40, every=3)]
+    assert longest(writes_by_region(history_of([*ops, *calls(0, 40, key=2)]), LAYOUT)) == (12, 27, 1)
 
 
 def test_writes_without_known_keys_count_for_all_regions_together():
@@ -97,8 +125,8 @@ def test_the_invocation_of_a_write_names_its_region(name):
     layout = Layout(workload.keys_to_write, workload.stored_key, workload.split_keys())
     draw = Stream(1)
     writes = [Op(0, 0, 0, INVOKE, *workload.next_write(draw)) for _ in range(40)]
-    assert all(map(layout.regions_of, writes))
-    assert len({region for op in writes for region in layout.regions_of(op)}) > 1
+    assert all(map(layout.keys_of, writes))
+    assert len({bisect.bisect(layout.split_keys, key) for op in writes for key in layout.keys_of(op)}) > 1
 
 
 SCENARIO = """

@@ -7,7 +7,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorumquake.checkers.run.write_outages import ALL, Layout, writes_by_region
+from quorumquake.checkers.outages.writes import Layout
+from quorumquake.checkers.run.write_outages import ALL, writes_by_region
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Feature
@@ -93,8 +94,9 @@ def test_regions_without_writes_are_those_of_the_report(tmp_path):
     layout = Layout(workload.keys_to_write, workload.stored_key, workload.split_keys())
     found = [each for each in writes_by_region(history, layout) if each.region != ALL]
     assert len(found) == len(last.regions) == 20
-    for each in found:
-        letters = last.regions[each.region].writes
+    assert any(each.outages for each in found)
+    for each, region in zip(found, last.regions, strict=True):
+        letters = region.writes
         spans = [(outage.begin_ns // SECOND, outage.end_ns // SECOND) for outage in each.outages]
         shown = {second for second, letter in enumerate(letters) if letter == "-"}
         inner = {second for first, last in spans for second in range(first + 1, last)}

@@ -7,16 +7,18 @@ import msgspec
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorumquake.checkers.run.write_outages import Layout
+from quorumquake.checkers.outages.writes import Layout
 from quorumquake.cluster import api
 from quorumquake.cluster.api.drill import SeenStores
 from quorumquake.harness.core.op import HEAL_ALL, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.live.faults import RecentFaults
-from quorumquake.harness.live.load import MOST_REGIONS, RecentLoad
+from quorumquake.harness.live.load import RecentLoad
 from quorumquake.harness.live.metrics import exposition
 from quorumquake.harness.live.servers import RecentServers
+from quorumquake.harness.live.writes import MOST_REGIONS
+from quorumquake.harness.records.borders import BorderChange
 from quorumquake.harness.records.drill.entries import Regions
 from quorumquake.harness.records.live import WINDOW_S, Fault, Load, Region, Snapshot
 from quorumquake.harness.records.series import Sample, Server
@@ -52,10 +54,10 @@ def load_of(*calls, regions=2) -> RecentLoad:
         ([(1.2, 4.5, 0, "timeout")], 6, ["+----.", "......"]),
         ([(1.2, 4.5, 0, "conflict")], 6, ["+.....", "......"]),
         ([(1.2, 4.5, 0, None)], 6, ["+---+.", "......"]),
-        ([(1.2, None, 0, None), (3.1, 3.2, 0, None)], 6, ["+..+..", "......"]),
+        ([(1.2, None, 0, None), (3.1, 3.2, 0, None)], 6, ["+--+..", "......"]),
         ([(1.2, 5.5, 0, "timeout"), (3.1, 3.2, 0, None)], 6, ["+--+..", "......"]),
         ([(1.2, None, None, None)], 3, ["+--", ".--"]),
-        ([(1.2, 4.5, None, "timeout"), (2.1, 2.2, 1, None)], 5, ["+-...", ".-+.."]),
+        ([(1.2, 4.5, None, "timeout"), (3.1, 3.2, 1, None)], 5, ["+---.", ".--+."]),
     ],
 )
 def test_the_letters_of_a_region(calls, now, letters):
@@ -70,8 +72,23 @@ def test_a_latency_counts_from_when_the_operation_was_due():
 
 
 def test_of_too_many_regions_those_without_writes_stay():
-    _, writes = load_of((0.1, 0.2, 200, "unavailable"), (0.1, None, 201, None), regions=250).window(ns(2))
-    assert (len(writes), writes[200], writes[201]) == (MOST_REGIONS, "-.", "--")
+    _, writes = load_of((0.1, 1.9, 200, "unavailable"), (0.1, None, 201, None), regions=250).window(ns(3))
+    assert (len(writes), writes[200], writes[201]) == (MOST_REGIONS, "--.", "---")
+
+
+def test_a_region_is_down_while_a_part_that_has_split_off_is():
+    layout = Layout(lambda op: [op.value], lambda key, _: bytes([key]), [])
+    load = RecentLoad(layout, lambda: [BorderChange(0, ns(1), [bytes([5])], [])])
+    for tick in range(40 * 4):
+        for key in (1, 7):
+            op = Op(0, ns(tick / 4), key, "invoke", "write", key)
+            load.observe(op)
+            load.observe(
+                op.replace(type="fail", error="unavailable") if key == 1 and 40 <= tick < 140 else op.replace(type="ok")
+            )
+        letters = load.window(ns(tick / 4))[1]
+    assert letters == {0: "+" * 11 + "-" * 23 + "+" * 5}
+    assert len(load._writes._ended) < 100
 
 
 def test_the_load_keeps_only_the_window():

@@ -1,4 +1,4 @@
-"""Finds the times in which a region served no payments, from the clients' attempts alone. Times are in ns.
+"""Finds the times in which a region did not serve, from the clients' attempts alone. Times are in ns.
 
 The record proves only two things. A success proves that all its regions served at some time between its start and its
 end. An attempt that failed for lack of service, or that waited for long, proves that one of its regions did not serve
@@ -6,11 +6,11 @@ at some time after its start; it is a *witness*. Nothing is known about a time w
 
 An outage of a region is a time without a success there, whose witnesses span at least ``SHORTEST``. It is no outage if
 
-- it has fewer than ``FEWEST`` witnesses while other regions serve, as when a lock blocks one account;
+- it has fewer than ``FEWEST`` witnesses while other regions serve, as when a lock blocks one key;
 - a longer outage of another region explains the witnesses, because a transfer touches two regions;
 - its witnesses succeeded, and one of their regions was about as slow before or after that time.
 
-An outage lasts until ``FEWEST`` payments in a row have succeeded, and ends with the first of them.
+An outage lasts until ``FEWEST`` attempts in a row have succeeded, and ends with the first of them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -18,13 +18,15 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.drill.attempts import NEVER, Attempts
+from quorumquake.checkers.outages.regions import FEWEST, NEVER, Region
 from quorumquake.harness.core.arrays import Longs, Mask
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.records.drill.entries import Regions
+from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 SHORTEST: Final = SECOND
-FEWEST: Final = 3
+PAUSE: Final = 2 * SECOND  # the least time without an attempt after which nothing is known of a region
+_LONGEST_PAUSE: Final = 10 * SECOND
+_INTERVALS: Final = 12  # such a time is this many times the usual one between two attempts
+_LEAST_PATIENCE: Final = 250 * MILLISECOND
 _SLOW: Final = 3  # a wait of up to this many times the latency around it is slowness
 
 
@@ -59,87 +61,6 @@ class Outage(NamedTuple):
         )
 
 
-class Region:
-    """The attempts that touched the accounts of one region, in the order of their start.
-
-    Args:
-        number: the position of this region in the list that ``regions_of`` returns.
-        attempts: the attempts of all regions.
-        own: the positions of this region's attempts among them, ascending.
-    """
-
-    def __init__(self, number: int, attempts: Attempts, own: Longs) -> None:
-        self.number = number
-        self.own = own
-        self.start, self.end = attempts.start[own], attempts.end[own]
-        self.is_ok, self.is_unserved = attempts.is_ok[own], attempts.is_unserved[own]
-        self.ok_start, ok_end = self.start[self.is_ok], self.end[self.is_ok]
-        self._latency = ok_end - self.ok_start
-        self._first_end = np.append(np.minimum.accumulate(ok_end[::-1])[::-1], [NEVER])
-        order = np.argsort(ok_end, kind="stable")
-        self.ok_ends = ok_end[order]
-        self._latency_by_end = self._latency[order]
-        self._latest_start = np.maximum.accumulate(self.ok_start[order])
-
-    def served_after(self, time: int) -> int:
-        """Return the first end of a success that began after ``time``; ``NEVER`` if there is none."""
-        return int(self._first_end[np.searchsorted(self.ok_start, time, "right")])
-
-    def served_before(self, time: int) -> int:
-        """Return the last start of a success that had ended by ``time``; -1 if there is none."""
-        ended = int(np.searchsorted(self.ok_ends, time, "right"))
-        return int(self._latest_start[ended - 1]) if ended else -1
-
-    def longest_unproven(self, begin: int, end: int) -> int:
-        """Return the longest time between ``begin`` and ``end`` that contains no whole success."""
-        starts = np.append([begin], self.ok_start[(self.ok_start > begin) & (self.ok_start < end)])
-        ends = self._first_end[np.searchsorted(self.ok_start, starts, "right")]
-        return max(int((np.minimum(ends, end) - starts).max()), 0)
-
-    def fastest_before(self, time: int, span: int) -> int:
-        """Return the least latency of the successes that ended in the ``span`` until ``time``, or of the last few."""
-        first, last = np.searchsorted(self.ok_ends, (time - span, time), "right").tolist()
-        return _least(self._latency_by_end[max(min(first, last - FEWEST), 0) : last])
-
-    def fastest_after(self, time: int, span: int) -> int:
-        """Return the least latency of the successes that began in the ``span`` from ``time``, or of the next few."""
-        first, last = np.searchsorted(self.ok_start, (time, time + span)).tolist()
-        return _least(self._latency[first : max(last, first + FEWEST)])
-
-
-def regions_of(attempts: Attempts, snapshots: Sequence[Regions], begin: int, end: int) -> list[Region]:
-    """Return the regions that held accounts between two times. ``snapshots`` must be in order, and not empty.
-
-    If regions split or merge meanwhile, each group of accounts that stays together counts as a region. An attempt
-    counts for a group if it touched the group's region in every snapshot that may have held while the attempt ran.
-    """
-    starts = [-NEVER, *(snapshot.since for snapshot in snapshots[1:])]
-    ends = [*(snapshot.time for snapshot in snapshots[1:]), NEVER]
-    maps: list[tuple[Longs, int, int]] = []  # the region of each account, and the span in which that may hold
-    for snapshot, first, last in zip(snapshots, starts, ends, strict=True):
-        if last >= begin and first <= end:
-            region_of = np.array(snapshot.of_accounts, np.int64)
-            if maps and np.array_equal(maps[-1][0], region_of):
-                maps[-1] = (region_of, maps[-1][1], last)
-            else:
-                maps.append((region_of, first if maps else -NEVER, last))
-    maps[-1] = (maps[-1][0], maps[-1][1], NEVER)
-    _, examples = np.unique(np.array([region_of for region_of, _, _ in maps]), axis=1, return_index=True)
-    views = [
-        (region_of, region_of[attempts.accounts], ((attempts.start > last) | (attempts.end < first))[:, None])
-        for region_of, first, last in maps
-    ]
-    found = []
-    for number, account in enumerate(examples.tolist()):
-        shares = [is_apart | (touched == region_of[account]) for region_of, touched, is_apart in views]
-        found.append(Region(number, attempts, np.flatnonzero(np.logical_and.reduce(shares).any(axis=1))))
-    return found
-
-
-def _least(latencies: Longs) -> int:
-    return int(latencies.min()) if len(latencies) >= FEWEST else 0
-
-
 class _Silence(NamedTuple):
     """The time between two successes of a region. ``witnesses`` are positions among the region's attempts."""
 
@@ -164,7 +85,9 @@ class _Silence(NamedTuple):
         return len(self.witnesses) >= FEWEST or before == after
 
     def without_slow(self, regions: Sequence[Region]) -> _Silence:
-        """Remove the witnesses that succeeded and touched a region in which all payments took about as long."""
+        """Remove the witnesses that succeeded and touched a region in which all attempts took about as long."""
+        if not self.region.is_ok[self.witnesses].any():
+            return self
         length = self.tried_for()
         slow = [
             region.own
@@ -182,10 +105,15 @@ class _Silence(NamedTuple):
         return Outage(served, int(starts[0]), proven, last, region.served_after(last), frozenset((region.number,)))
 
 
-def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int) -> list[Outage]:
+def patience_for(usual: int) -> int:
+    """Return the time after which an attempt without an answer is blocked, if the ``usual`` ones take so long."""
+    return min(max(2 * usual, _LEAST_PATIENCE), SHORTEST)
+
+
+def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int, most: int = NEVER) -> list[Outage]:
     """Return the outages of single regions that had witnesses between ``begin`` and ``end``.
 
-    An attempt that has had no answer for ``patience`` is a witness.
+    An attempt that has had no answer for ``patience`` is a witness. Only the ``most`` longest silences are examined.
     """
     all_ends = np.sort(np.concatenate([region.ok_ends for region in regions]))
     silences = [
@@ -195,12 +123,12 @@ def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int)
         if silence.is_outage(all_ends)
     ]
     kept: list[_Silence] = []
-    for silence in sorted(silences, key=_Silence.tried_for, reverse=True):
+    for silence in sorted(silences, key=_Silence.tried_for, reverse=True)[:most]:
         if _unexplained(silence, kept).is_outage(all_ends):
             kept.append(silence)
     kept.sort(key=lambda silence: silence.begin)
     found: list[Outage] = []
-    for region in regions:
+    for region in dict.fromkeys(silence.region for silence in kept):
         own = _without_slowness([silence for silence in kept if silence.region is region], regions, all_ends)
         others = [silence.region.own[silence.witnesses] for silence in kept if silence.region is not region]
         is_failure = region.is_unserved & (region.start < end) & ~_is_among(region.own, others)
@@ -272,6 +200,24 @@ def _until_steady(region: Region, outages: Sequence[Outage], failures: Longs) ->
 
 def _successes(times: Longs, begin: int, end: int) -> int:
     return int(np.diff(np.searchsorted(times, (begin, end), "right"))[0])
+
+
+def witnessed(outage: Outage, region: Region, patience: int) -> list[tuple[int, int]]:
+    """Return the parts of an outage of one region in which attempts failed or waited without a pause.
+
+    Clients that are stuck elsewhere try nothing here, and the region may have served meanwhile. An attempt waits only
+    until a later one has succeeded.
+    """
+    among = np.arange(*np.searchsorted(region.start, (outage.onset, outage.last + 1)))
+    has_waited = region.is_ok[among] & (region.end[among] - region.start[among] > patience)
+    among = among[region.is_unserved[among] | has_waited]
+    usual = int(np.median(np.diff(region.start))) if len(region.start) > FEWEST else 0
+    pause = min(max(_INTERVALS * usual, PAUSE), _LONGEST_PAUSE)
+    parts: list[tuple[int, int]] = []
+    for start, end in zip(region.start[among].tolist(), region.end[among].tolist(), strict=True):
+        first, last = parts.pop() if parts and start - parts[-1][1] <= pause else (start, start)
+        parts.append((first, max(last, min(end, region.served_after(start)))))
+    return parts
 
 
 def overlapping_joined(outages: Sequence[Outage]) -> list[Outage]:
