@@ -67,7 +67,20 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     has_service = state == "failover" and early and early[0].served - times.effect > _LATE  # within the total
     own = [_length(outage, times) for outage in outages]
     longest = seconds(*map(max, zip(*own, strict=True))) if has_service or (times.has_steps and own[1:]) else None
-    return Downtime(Down(state, total, affected, unseen / SECOND, longest), of_regions, outages, times)
+    forced = _forced_part(outages, times) if state == "forced" else None
+    forced = forced if forced and total.least - forced.least > SHORTEST / SECOND else None
+    return Downtime(Down(state, total, affected, unseen / SECOND, longest, forced), of_regions, outages, times)
+
+
+def _forced_part(outages: Sequence[Outage], times: FailureTimes) -> Seconds:
+    """Add up each outage from the moment at which the faults left the cluster no way to serve, until it ended."""
+    least = most = 0
+    for outage in outages:
+        if spans := _forcing([outage], times):
+            since = spans[0].since
+            own = _length(outage._replace(served=max(outage.served, since), proven=max(outage.proven, since)), times)
+            least, most = least + max(own[0], 0), most + own[1]
+    return seconds(least, most)
 
 
 def _state_of(of_regions: Sequence[Outage], times: FailureTimes) -> Literal["failover", "until-repair", "forced"]:
@@ -131,7 +144,9 @@ def remarks_on(downtime: Downtime) -> list[str]:
     if forced := _forcing(downtime.of_regions, times):
         length = sum(span.until - span.since for span in forced) / SECOND
         why = printable(forced[0].why, 200)
-        found.append(f"The faults forced an outage: for {length:.1f} s, they {why}.")
+        found.append(
+            f"The faults forced {'a part of the' if down.forced else 'an'} outage: for {length:.1f} s, they {why}."
+        )
     if times.has_steps and late:
         longest = together([max(late, key=lambda outage: _length(outage, times)[1])])
         which = f"there were {len(late)}, and the longest" if len(late) > 1 else "the only one"

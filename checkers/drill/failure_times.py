@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.history.faults import ERROR_IN_FORCE, InjectedFault, read_faults
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.entries import Ended, Forced, Started
@@ -43,6 +43,12 @@ class FailureTimes(NamedTuple):
     def held(self) -> int:
         """The sum of the lengths of the lasting faults, without the waits between them."""
         return sum((fault.removal_ns or fault.end_ns) - fault.start_ns for fault in self.faults if fault.lasting)
+
+    def in_force(self) -> list[tuple[float, float]]:
+        """Return when any fault was in force or was being carried out, in seconds from the start."""
+        spans = merge_spans((fault.start_ns, fault.removal_ns or fault.end_ns) for fault in self.faults)
+        spans = spans if self.has_steps else [(self.start, self.repair)]
+        return [((begin - self.start) / SECOND, (end - self.start) / SECOND) for begin, end in spans]
 
     def periods(self) -> list[tuple[int, int]]:
         """Return the times in which a lasting fault was in force without a break, each until its last repair began."""

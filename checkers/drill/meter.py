@@ -67,6 +67,7 @@ class Meter:
             nodes=list(times.nodes),
             lasted=(times.repair - times.start) / SECOND,
             held=None if name in DISASTERS else times.held / SECOND,
+            in_force=times.in_force(),
             lost=self.money.lost(*period),
             in_doubt=in_doubt,
             committed=committed,

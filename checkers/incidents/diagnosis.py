@@ -5,27 +5,29 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import numpy as np
+from msgspec import UNSET
 from msgspec.structs import replace
 
-from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.coincidences import coincidences, disasters_behind
-from quorumquake.checkers.incidents.gist import gist_sentence
+from quorumquake.checkers.incidents.general import as_sentence, general_sentences, is_about_money, kind_of
+from quorumquake.checkers.incidents.losses import counted_loss, deciding_losses, traced_loss
 from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.incidents.scans import scan_incidents
 from quorumquake.checkers.incidents.sentences import IncidentNarrator, has_times, keys_of, stores_of
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
-from quorumquake.checkers.incidents.symptoms import NEAR_NS, SymptomGroup, find_groups
+from quorumquake.checkers.incidents.symptoms import NEAR_NS, SymptomGroup, find_groups, lost_writes
 from quorumquake.checkers.incidents.versions import TracedVersions
-from quorumquake.harness.core.text import count, printable, upper_first
-from quorumquake.harness.core.verdict import Anomaly, Incident
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.verdict import Anomaly, Incident, Loss
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 
 MOST_WEIGHT: Final = 120_000  # of the operations that are read: each weighs 4, and 1 more for each of its rows
+MOST_WEIGHT_OF_WRITES: Final = 400_000  # likewise, to count the losses of a history that weighs more
 MOST_INCIDENTS: Final = 20
 _LISTED: Final = 1_000  # operations and keys of an incident
 _WINDOWS: Final = 4  # around anomalies, if the history is too long to read it all
@@ -33,24 +35,10 @@ _WINDOWS: Final = 4  # around anomalies, if the history is too long to read it a
 _RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3}
 _RANK_OF_LOSSES: Final = 2
 _CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
-# Incidents for anomalies that the transactions do not explain say what the checkers found, and no more.
-_KINDS: Final = {
-    symptoms.LOST_WRITES: ("lost", "lost-key", "lost-row", "lost-payment", "lost-transfer"),
-    symptoms.PARTIAL_COMMIT: ("half-commit", "single-entry"),
-    symptoms.LOST_UPDATE: ("lost-update", "double-cas"),
-    symptoms.STALE_READS: ("stale-read", "stale-final-read", "G-single-realtime", "fractured-read-realtime"),
-    symptoms.FAILED_WRITE: ("G1a", "dirty-update", "refused-but-executed", "log-of-failed-order"),
-    symptoms.TIMESTAMPS: ("commit-before-start", "duplicate-commit-ts"),
-    symptoms.NO_RECOVERY: ("slow-recovery",),
-    symptoms.STALL: tuple(name for name in ANOMALIES if name.startswith("stalled-")),
-}
-_KIND_OF: Final = {name: kind for kind, names in _KINDS.items() for name in names}
-_OF_MONEY: Final = frozenset(("money", "totals", "balances", "escrow"))  # checkers
-_EXPLANATION: Final = 400  # characters
 
 
 def with_incidents(results: Results, history: History, kind: str, cluster: Any = None) -> Results:
-    """Return the results with their incidents. Nothing else changes; if the diagnosis fails, a warning says so.
+    """Return the results with their incidents and their whole loss. If the diagnosis fails, a warning says so.
 
     Args:
         results: the final results, without the anomalies that are accepted.
@@ -61,7 +49,9 @@ def with_incidents(results: Results, history: History, kind: str, cluster: Any =
     if results.valid is not False:
         return results
     try:
-        return replace(results, incidents=_Diagnosis(results, history, kind).incidents(node_names(cluster, history)))
+        incidents, traced = _Diagnosis(results, history, kind).incidents(node_names(cluster, history))
+        lost = max(filter(None, (traced, counted_loss(results))), key=lambda it: (it.count, it.is_exact), default=UNSET)
+        return replace(results, incidents=incidents, lost=lost)
     except Exception as error:  # noqa: BLE001 (the verdict stands without it)
         warning = f"the anomalies were not grouped into incidents: {type(error).__name__}: {error}"
         return replace(results, incidents=[], warnings=[*results.warnings, warning])
@@ -76,7 +66,8 @@ class _Diagnosis:
         self._faults = faults_of(history) if has_times(history.time) else []
         self._places = {at: self._invocations(self._anomalies[at]) for at in _counting(results)}
 
-    def incidents(self, names: Mapping[str, str]) -> list[Incident]:
+    def incidents(self, names: Mapping[str, str]) -> tuple[list[Incident], Loss | None]:
+        """Return the incidents, and the writes that all of them have lost."""
         versions, whole = self._read()
         if names:
             for txn in versions.txns:
@@ -86,6 +77,7 @@ class _Diagnosis:
         scans = list(scan_incidents(self._history, {at: self._anomalies[at] for at in self._places}, self._faults))
         if scans:  # these say more exactly what the reads got wrong
             groups = [group for group in groups if group.kind in _CAUSES]
+        loss = self._loss(groups, versions, whole=whole, only_these=bool(scans or self._excused()))
         sizes: Counter[str] = Counter()
         for group in groups:
             sizes[group.kind] += len(group.cases)
@@ -103,7 +95,19 @@ class _Diagnosis:
                 near[0].append(at)
         found = [self._incident(group, proof, narrator) for group, proof in zip(groups, proofs, strict=True)]
         found += scans[: MOST_INCIDENTS - len(found)]
-        return [*found, *self._general({name for incident in found for name in incident.anomalies})]
+        return [*found, *self._general({name for incident in found for name in incident.anomalies})], loss
+
+    def _loss(self, groups: list[SymptomGroup], read: TracedVersions, *, whole: bool, only_these: bool) -> Loss | None:
+        """Count the lost writes. With ``only_these``, those outside the groups may be no failure, and do not count."""
+        cases = [case for group in groups for case in (*group.cases, *group.led_to) if case.lost]
+        if groups and not only_these:
+            begins = None if whole else deciding_losses(self._history, self._begins())
+            if begins is not None and self._weights(begins).sum() <= MOST_WEIGHT_OF_WRITES:
+                again = self._versions(begins, whole=True)
+                read, whole = (again, True) if len(again.lost) >= len(read.lost) else (read, False)
+            cases = list(lost_writes(read))
+        time = self._history.time
+        return traced_loss(cases, read, time if has_times(time) else None, whole=whole) if cases else None
 
     def _invocations(self, anomaly: Anomaly) -> set[int]:
         history = self._history
@@ -113,11 +117,10 @@ class _Diagnosis:
     def _read(self) -> tuple[TracedVersions, bool]:
         """Return the history's transactions, and a flag that is False if it is so large that only parts were read."""
         history = self._history
-        is_run = bool(self._results.workload)
         if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
             return TracedVersions([], {}), True
-        begins = np.flatnonzero((history.type == INVOKE_CODE) & (history.process >= 0))
-        weights = np.cumsum(4 + np.diff(history.row_start)[np.maximum(history.pair[begins], begins)])
+        begins = self._begins()
+        weights = np.cumsum(self._weights(begins))
         whole = not len(begins) or bool(weights[-1] <= MOST_WEIGHT)
         if not whole:  # the end with the final reads, and the times around the first anomalies
             firsts = np.searchsorted(begins, [min(places) for places in self._places.values() if places])
@@ -128,10 +131,23 @@ class _Diagnosis:
                 if len(near) < _WINDOWS and all(abs(centre - other) > reach for other in near):
                     near.append(centre)
             begins = begins[np.any([abs(weights - centre) <= reach for centre in (*near, weights[-1])], axis=0)]
-        calls = calls_at(history, begins.tolist())
+        return self._versions(begins, whole=whole), whole
+
+    def _begins(self) -> Longs:
+        return np.flatnonzero((self._history.type == INVOKE_CODE) & (self._history.process >= 0))
+
+    def _weights(self, begins: Longs) -> Longs:
+        return 4 + np.diff(self._history.row_start)[np.maximum(self._history.pair[begins], begins)]
+
+    def _versions(self, begins: Longs, *, whole: bool) -> TracedVersions:
+        history, calls = self._history, calls_at(self._history, begins.tolist())
         if is_bank(history):
-            return read_bank(history, calls), whole
-        return read_versions(history, calls, self._kind, is_run=is_run, whole=whole), whole
+            return read_bank(history, calls)
+        return read_versions(history, calls, self._kind, is_run=bool(self._results.workload), whole=whole)
+
+    def _excused(self) -> list[Anomaly]:
+        others = [verdict for verdict in self._results.verdicts if verdict.valid is not False]
+        return [*self._results.accepted(), *(each for verdict in others for each in verdict.anomalies)]
 
     def _proof(self, group: SymptomGroup) -> list[int]:
         """Return the indices of the reported anomalies that involve an operation of ``group``, except write skew."""
@@ -160,8 +176,7 @@ class _Diagnosis:
         Some models allow stale reads, and users accept known anomalies. Checkers explain only their first anomalies, so
         if none is excused, a group also counts if another of its kind does.
         """
-        others = [verdict for verdict in self._results.verdicts if verdict.valid is not False]
-        if excused := [*self._results.accepted(), *(each for verdict in others for each in verdict.anomalies)]:
+        if excused := self._excused():
             accepted = {place for anomaly in excused for place in self._invocations(anomaly)}
             return [group for group in groups if self._proof(group) and accepted.isdisjoint(_ops(group))]
         kinds = {group.kind for group in groups if self._proof(group)}
@@ -172,8 +187,8 @@ class _Diagnosis:
         cases = [*group.cases, *group.led_to]
         sentence, *details = narrator.sentences(group)
         if not (is_bank(history) and any(case.lost for case in cases)):  # there the sentences have the amounts
-            of_money = [self._anomalies[at] for at in proof if _is_about_money(self._anomalies[at].name)]
-            details += map(_as_sentence, of_money[:1])
+            of_money = [self._anomalies[at] for at in proof if is_about_money(self._anomalies[at].name)]
+            details += map(as_sentence, of_money[:1])
         begin = int(history.time[min(case.txn.begin for case in cases)])
         end = int(history.time[max(case.txn.end for case in cases)])
         # A loss happened between the write and the first operation that did without it.
@@ -192,6 +207,7 @@ class _Diagnosis:
             anomalies=list(dict.fromkeys(self._anomalies[at].name for at in proof)),
             proof=proof,
             count=len(group.cases),
+            lost=sum(case.lost for case in cases),
         )
 
     def _general(self, explained: set[str]) -> Iterator[Incident]:
@@ -201,11 +217,11 @@ class _Diagnosis:
                 continue
             proof = [at for at in self._places if self._anomalies[at].name == name]
             own = [self._anomalies[at] for at in proof]
-            sentence, *details = _general_sentences(own, self._results)
+            sentence, *details = general_sentences(own, self._results)
             begin, end = (own[0].start_ns, own[0].end_ns) if has_times(self._history.time) else (None, None)
             until = max([end or 0, *(each.start_ns for each in disasters_behind(own[0], self._faults))])
             yield Incident(
-                _kind_of(name, self._kind),
+                kind_of(name, self._kind),
                 sentence,
                 details,
                 [] if begin is None or end is None else coincidences(self._faults, begin, until),
@@ -232,30 +248,3 @@ def _counting(results: Results) -> Sequence[int]:
     }
     seen = [at for at, (_, anomaly) in enumerate(found) if not anomaly.rule]  # no client sees a broken rule
     return [at for at in seen if at not in allowed] or seen
-
-
-def _kind_of(name: str, history_kind: str) -> str:
-    """Return the kind of incident that an anomaly shows by itself."""
-    return symptoms.TIMESTAMPS if history_kind == "timestamps" else _KIND_OF.get(name, symptoms.OTHER)
-
-
-def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[str]:
-    """Describe anomalies of one name: return the main sentence, followed by sentences with details."""
-    name = anomalies[0].name
-    own = _as_sentence(anomalies[0])
-    entry = ANOMALIES.get(name)
-    number = results.counts().get(name, 0)
-    found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
-    if entry is None or name == "slow-recovery":
-        return [own, *found]
-    return [gist_sentence(anomalies[0]), entry.sentence, *found]
-
-
-def _is_about_money(name: str) -> bool:
-    """Whether the explanation of the anomaly with this name contains amounts of money."""
-    return name in ANOMALIES and not _OF_MONEY.isdisjoint(ANOMALIES[name].checkers.split(", "))
-
-
-def _as_sentence(anomaly: Anomaly) -> str:
-    """Return the explanation without the name of the anomaly."""
-    return upper_first(printable(anomaly.explanation.removeprefix(f"{anomaly.name}: ").rstrip("."), _EXPLANATION)) + "."

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from quorumquake.checkers.incidents.coincidences import cuts_off, seconds
+from quorumquake.checkers.incidents.losses import noun_of
 from quorumquake.checkers.incidents.symptoms import (
     FAILED_WRITE,
     LOST_UPDATE,
@@ -23,7 +24,6 @@ from quorumquake.harness.history.faults import InjectedFault
 _NAMED: Final = 6  # keys or accounts
 _STORES: Final = 3
 _HOW: Final = {True: "much", False: "little"}
-_NOUNS: Final = {"transfer": "transfer", "add": "add", "write": "write", "cas": "write", "txn": "transaction"}
 
 
 def has_times(time: Longs) -> bool:
@@ -178,8 +178,7 @@ class IncidentNarrator:
         return [f"{moved}; without these writes, {listed(parts)}" if parts else moved, net]
 
     def _count(self, cases: Sequence[SymptomCase], adjective: str = "") -> str:
-        nouns = {_NOUNS.get(case.txn.f, "transaction") for case in cases}
-        noun = f"{adjective} {nouns.pop() if len(nouns) == 1 else 'transaction'}".lstrip()
+        noun = f"{adjective} {noun_of(cases)}".lstrip()
         return f"{self._at_least}{count(len(cases), noun)}"
 
     def _when(self, cases: Sequence[SymptomCase]) -> str:

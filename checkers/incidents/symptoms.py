@@ -67,7 +67,7 @@ def find_groups(versions: TracedVersions, time: Longs) -> list[SymptomGroup]:
         *_grouped(FAILED_WRITE, _failed_writes(versions), time),
         *_grouped(STALE_READS, stale, time),
     ]
-    for group in _grouped(LOST_WRITES, _losses(versions), time):
+    for group in _grouped(LOST_WRITES, lost_writes(versions), time):
         cause = next((each for each in groups if _explains(each, group, time)), None)
         group.kind = _kind_of_losses(versions, group.cases)
         if cause is not None:
@@ -147,7 +147,7 @@ def _stale_reads(versions: TracedVersions) -> Iterator[SymptomCase]:
             yield case
 
 
-def _losses(versions: TracedVersions) -> Iterable[SymptomCase]:
+def lost_writes(versions: TracedVersions) -> Iterable[SymptomCase]:
     """Find acknowledged writes that the final reads lack, with the writes that took their place."""
     found: dict[TracedTxn, SymptomCase] = {}
     for (key, write), root in versions.lost.items():

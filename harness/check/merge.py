@@ -46,6 +46,8 @@ class Merger:
         for incident in results.incidents[: MOST_INCIDENTS - len(self._incidents)] if epoch is not None else ():
             here = replace(incident, details=[f"This was in epoch {epoch}.", *incident.details], epoch=epoch)
             self._incidents.append((here, [placed[id(found[at])] for at in incident.proof]))
+        if results.lost and epoch is not None:
+            about.lost = about.lost + results.lost if about.lost else results.lost
         for position, entry in enumerate(results.known):
             key = position if entry.until else (entry.anomaly, entry.text)  # an epoch has only its own shipped findings
             old = self._known.get(key) or replace(entry, count=0, anomalies=[])

@@ -31,6 +31,7 @@ class Incident(msgspec.Struct, frozen=True):
         proof: the positions of these anomalies in ``Results.anomalies()``; anomalies with one of ``ops`` come first.
         count: how many operations the sentence counts; None if it only describes an anomaly.
         epoch: as in ``Anomaly``.
+        lost: how many acknowledged operations the sentence calls lost.
     """
 
     kind: str
@@ -45,6 +46,40 @@ class Incident(msgspec.Struct, frozen=True):
     proof: list[int] = []
     count: int | None = None
     epoch: int | msgspec.UnsetType = msgspec.UNSET
+    lost: int = 0
+
+
+class Loss(msgspec.Struct, frozen=True):
+    """All writes that a history has lost, in whichever incident.
+
+    Attributes:
+        noun: the word for one of them, such as ``transfer``.
+        is_exact: if not, more may be lost.
+        is_partial: some have lost only a part of what they wrote.
+        start_ns, end_ns: when the first and the last were acknowledged; None if that is not known.
+        is_acknowledged: if not, some of them may only have been read.
+    """
+
+    count: int
+    noun: str
+    is_exact: bool
+    is_partial: bool = False
+    start_ns: int | None = None
+    end_ns: int | None = None
+    is_acknowledged: bool = True
+
+    def __add__(self, other: Loss) -> Loss:
+        times = (self.start_ns, self.end_ns, other.start_ns, other.end_ns)
+        known = [] if None in times else [time for time in times if time is not None]
+        return Loss(
+            self.count + other.count,
+            self.noun if self.noun == other.noun else "write",
+            self.is_exact and other.is_exact,
+            self.is_partial or other.is_partial,
+            min(known, default=None),
+            max(known, default=None),
+            self.is_acknowledged and other.is_acknowledged,
+        )
 
 
 class Verdict(msgspec.Struct):

@@ -11,7 +11,7 @@ from quorumquake.harness.core.anomaly import Anomaly
 from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.verdict import Incident, Validity, Verdict
+from quorumquake.harness.core.verdict import Incident, Loss, Validity, Verdict
 from quorumquake.harness.records.advisory import Advisory
 from quorumquake.harness.records.leaks import Leaks
 from quorumquake.harness.records.losses import FORBIDDEN_LOSSES, PERMITTED, loss_words
@@ -101,6 +101,7 @@ class Results(msgspec.Struct):
         crowding: how others crowded the machine during the run, as a clause; unset if that was not measured.
         terms: the options of ``check`` under which the verdict holds; unset if the run's own decide.
         costs: what the faults of a lab have cost; unset for other runs. Read it with ``costs.costs_of``.
+        lost: the writes that all incidents together have lost; unset if none is known to be.
     """
 
     schema_version: int = 1
@@ -132,6 +133,7 @@ class Results(msgspec.Struct):
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     terms: Terms | msgspec.UnsetType = msgspec.UNSET
     costs: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
+    lost: Loss | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Final
 from urllib.parse import quote
 
 from markupsafe import Markup
@@ -12,10 +13,12 @@ from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Down, Row, Service, Transfers
 from quorumquake.reports.drill.figures import UNKNOWN, bounds, latency, median_text
-from quorumquake.reports.drill.lines import FORCED, NO_FAILOVER, Line
-from quorumquake.reports.drill.plot import row_plot
+from quorumquake.reports.drill.lines import NO_FAILOVER, Line, forced_words
+from quorumquake.reports.drill.plot import row_plot, times_in_force
 from quorumquake.reports.drill.result import COLUMNS, Repeat
 from quorumquake.reports.drill.summary import summary_of
+
+_SPANS: Final = 6  # times of faults that are listed
 
 
 @dataclass(frozen=True)
@@ -83,7 +86,13 @@ def _facts(row: Row) -> dict[str, str]:
     fault = [f"on {listed(row.nodes)}"] if row.nodes else []
     is_final = row.failure in DISASTERS and DISASTERS[row.failure].is_final
     end = "lost for good; the recovery without them ended" if is_final else "repaired"
-    fault += [] if row.lasted is None else [f"{end} after {row.lasted:.0f} s"]
+    if len(spans := times_in_force(row)) > 1:
+        shown = [
+            f"from {begin:.0f} to {end:.0f} s" if end - begin >= 1 else f"at {begin:.0f} s" for begin, end in spans
+        ]
+        fault.append(listed(shown if len(shown) <= _SPANS else [*shown[:_SPANS], f"{len(shown) - _SPANS} more times"]))
+    else:
+        fault += [] if row.lasted is None else [f"{end} after {row.lasted:.0f} s"]
     whole = row.whole_again
     facts = {
         "fault": ", ".join(fault),
@@ -128,7 +137,7 @@ def _down(down: Down | None) -> str:
     if down.state == "never":
         return f"{bounds(down.seconds.least, None)}{where}; {NO_FAILOVER[down.state]}"
     time = bounds(down.seconds.least, down.seconds.most) + where
-    return time if down.state == "failover" else f"{time}; {NO_FAILOVER.get(down.state, FORCED)}"
+    return time if down.state == "failover" else f"{time}; {NO_FAILOVER.get(down.state) or forced_words([down])}"
 
 
 def _failed(service: Service | None) -> str:

@@ -28,7 +28,7 @@ def loss_sentence(repeats: Sequence[Repeat]) -> str:
 
 
 def outage_sentence(lines: Sequence[Line]) -> str:
-    """Name the longest outage of writes in any run. An outage that lasted until the repair outranks any failover."""
+    """Name the most downtime of writes in any run, as the table has it. A missing failover outranks any other."""
     downs = [(row.down, line) for line in lines for row in line.rows if row.state == "measured" and row.down]
     if not downs:
         return "No outage was measured."
@@ -37,19 +37,13 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         unseen = seconds(0, max(down.seconds.most for down, _ in downs)).removeprefix("< ")
         return f"No measured failure stopped writes for more than {unseen}."
     down, line = max(outages, key=lambda outage: _rank(outage[0]))
-    longest = max(outages, key=lambda outage: _longest(outage[0]).least)
     failure = _in_sentence(line)
     if down.state == "failover" and any(row.aftermath for row in line.rows):  # writes may have been down before
-        return f"After the disaster, writes were down for {_length(down, down.seconds)} ({failure})."
-    if down.state == "failover":
-        return f"The longest outage of writes lasted {_length(down)} ({failure})."
-    if down.state == "forced":
-        which = "One of that row's outages" if down.longest else "It"
-        return f"The longest outage of writes lasted {_length(down)} ({failure}). {which} was {FORCED}."
+        return f"After the disaster, writes were down for {_length(down)} ({failure})."
+    if down.state not in NO_FAILOVER:
+        return _failover_sentence(down, failure)
     if down.longest:
-        sentence = (
-            f"Writes were down for {_length(down, down.seconds)} in all ({failure}), and {NO_FAILOVER[down.state]}."
-        )
+        sentence = f"Writes were down for {_length(down)} in all ({failure}), and {NO_FAILOVER[down.state]}."
     elif down.state == "never":
         sentence = f"Writes stayed down even after the repair, for {_length(down)} ({failure})."
     else:
@@ -58,8 +52,19 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         sentence = f"Writes were down for {_length(down)} ({failure}), and did not return before {repair}."
     if others := {other.name for outage, other in outages if outage.state in NO_FAILOVER} - {line.name}:
         sentence += f" {count(len(others), 'more failure')} had no failover."
-    if _longest(longest[0]).least > _longest(down).least:
-        sentence += f" The longest outage lasted {_length(longest[0])} ({_in_sentence(longest[1])})."
+    most, where = max(outages, key=lambda outage: outage[0].seconds.least)
+    if most.seconds.least > down.seconds.least:
+        sentence += f" The longest downtime was {_length(most)} ({_in_sentence(where)})."
+    return sentence
+
+
+def _failover_sentence(down: Down, failure: str) -> str:
+    sentence = f"The longest outage of writes lasted {_length(down)} ({failure})."
+    if down.longest:
+        longest = _length(down, down.longest)
+        sentence = f"Writes were down for {_length(down)} in all ({failure}), and for up to {longest} at a time."
+    if down.state == "forced":
+        sentence += f" {f'Of all that, {_length(down, down.forced)} were' if down.forced else 'That was'} {FORCED}."
     return sentence
 
 
@@ -68,15 +73,11 @@ def _in_sentence(line: Line) -> str:
 
 
 def _rank(down: Down) -> tuple[bool, bool, float]:
-    return down.state == "never", down.state == "until-repair", _longest(down).least
-
-
-def _longest(down: Down) -> Seconds:
-    return down.longest or down.seconds
+    return down.state == "never", down.state == "until-repair", down.seconds.least
 
 
 def _length(down: Down, time: Seconds | None = None) -> str:
-    time = time or _longest(down)
+    time = time or down.seconds
     text = seconds(time.least, None if down.state == "never" else time.most)
     return text.replace(">", "more than").replace("<", "less than")
 

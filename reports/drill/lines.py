@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.table import BASELINE, Row, Service, title_among
-from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text
+from quorumquake.harness.records.drill.table import BASELINE, Down, Row, Service, title_among
+from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text, seconds
 from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
 from quorumquake.reports.drill.summary import rows_of, summarise_rows, summary_of
 
@@ -105,6 +105,8 @@ def _line(failure: FailureSummary, rows: list[Row]) -> Line:
     if measured:
         cells = {column: _cell(column, failure.columns.get(column), len(measured)) for column in COLUMNS}
         cells["lost"] = _lost(measured)
+        cells["down"] = _with_forced(cells["down"], [row.down for row in measured])
+        cells["reads-down"] = _with_forced(cells["reads-down"], [row.reads_down for row in measured])
         if len(rows) == 1 and (doubt := rows[0].in_doubt) and doubt.count:
             committed = rows[0].committed
             cells["in-doubt"] = Cell(f"{doubt.count:,}", f"{committed.count:,}" if committed else UNKNOWN)
@@ -120,12 +122,25 @@ def _cell(column: str, summary: Summary | None, runs: int) -> Cell:
         if summary.states.get(state)
     ]
     tone = "bad" if notes else ""
-    if forced := summary.states.get("forced"):
-        notes.append(FORCED if runs == 1 else f"{FORCED} in {forced} of {runs} runs")
     if summary.count < runs:
         notes.append(f"unknown in {runs - summary.count} of {runs} runs")
     text, spread = median_text(column, summary), range_text(column, summary)
     return Cell(text, spread=spread, note="; ".join(notes), tone=tone, is_partial=summary.count < runs)
+
+
+def _with_forced(cell: Cell, downs: Sequence[Down | None]) -> Cell:
+    return replace(cell, note="; ".join(filter(None, (cell.note, forced_words(downs)))))
+
+
+def forced_words(downs: Sequence[Down | None]) -> str:
+    """Say how much of an outage the faults forced, given its figure in each run; empty if they forced none."""
+    forced = [down for down in downs if down and down.state == "forced"]
+    parts = [down.forced for down in forced if down.forced]
+    if forced and len(downs) > 1:
+        return f"{'partly ' if parts else ''}{FORCED} in {len(forced)} of {len(downs)} runs"
+    if parts:
+        return f"{seconds(parts[0].least, parts[0].most)} of it {FORCED}"
+    return FORCED if forced else ""
 
 
 def _lost(rows: Sequence[Row]) -> Cell:

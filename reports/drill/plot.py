@@ -7,11 +7,12 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from quorumquake.harness.records.drill.disasters import STRICT_STATES
-from quorumquake.harness.records.drill.table import Row
+from quorumquake.harness.records.drill.table import FAILURES, Row
 from quorumquake.reports.figures import plots
 
 _WIDTH: Final = 5.0  # inches; it fits a phone, and half a page
 _PER_LETTER: Final = 0.016  # of the width
+_THINNEST: Final = 0.005  # of the width, for a fault that takes an instant
 _DECADES: Final = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10 s", 100: "100 s"}
 
 
@@ -19,6 +20,7 @@ def row_plot(name: str, row: Row) -> Markup:
     """Return an SVG figure of a row that has a curve. ``name`` must be unique on the page."""
     edges = [*(second.at for second in row.curve), row.curve[-1].at + 1]
 
+    shaded = times_in_force(row)
     states = row.aftermath.states if row.aftermath else []
 
     def draw(*all_axes: Any) -> None:
@@ -27,16 +29,25 @@ def row_plot(name: str, row: Row) -> Markup:
         _draw_slowest(slowest, row, edges)
         for axes in (succeeded, slowest):
             axes.set_xlim(edges[0], edges[-1])
-            if row.lasted:
-                axes.axvspan(0, row.lasted, color=plots.BAND, alpha=0.2, linewidth=0, zorder=0)
+            for begin, end in shaded:
+                width = max(end - begin, _THINNEST * (edges[-1] - edges[0]))
+                axes.axvspan(begin, begin + width, color=plots.BAND, alpha=0.2, linewidth=0, zorder=0)
         succeeded.set_xticks([])
         for axes in of_states:
             _draw_states(axes, states, edges)
         slowest.locator_params(axis="x", nbins=7, integer=True)
-        slowest.set_xlabel("seconds since the fault began (shaded: the fault)", fontsize=9.5)
+        slowest.set_xlabel(f"seconds since the failure began{' (shaded: faults)' if shaded else ''}", fontsize=9.5)
 
     title = "The payments that succeeded and their latency, for each second around the fault"
     return plots.figure_of(name, title, [0.2, 0.9, 0.9] if states else [0.9, 0.9], draw, _WIDTH)
+
+
+def times_in_force(row: Row) -> list[tuple[float, float]]:
+    """Return when the faults of a row were in force. An older row says that only if it had a single fault."""
+    if row.lasted is None or row.in_force:
+        return [] if row.lasted is None else row.in_force
+    is_single = row.held is None or abs(row.held - row.lasted) < 1 or (row.failure in FAILURES and not row.digest)
+    return [(0, row.lasted)] if is_single else []
 
 
 def _draw_states(axes: Any, states: list[tuple[float, str]], edges: list[int]) -> None:

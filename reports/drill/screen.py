@@ -9,12 +9,12 @@ from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.reports.drill.gist import NO_LOSS, loss_sentence, outage_sentence
 from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
 from quorumquake.reports.drill.lines import (
-    FORCED,
     NO_FAILOVER,
     NOT_RUN,
     Cell,
     Line,
     brief_remarks,
+    forced_words,
     general_remarks,
     lines_of,
     load_words,
@@ -106,8 +106,9 @@ def _reason(line: Line) -> str:
     if line.state:
         return line.why if line.cells else f"{line.state}: {line.why}"
     lacking = [COLUMNS[name].title for name, cell in line.cells.items() if cell.is_partial]
-    is_forced = any(down and down.state == "forced" for row in line.rows for down in (row.down, row.reads_down))
-    phrases = [f"unknown in some runs: {listed(lacking)}" if lacking else "", f"outage {FORCED}" if is_forced else ""]
+    rows = [row for row in line.rows if row.state == "measured"]
+    forced = forced_words([row.down for row in rows]) or forced_words([row.reads_down for row in rows])
+    phrases = [f"unknown in some runs: {listed(lacking)}" if lacking else "", forced and f"down: {forced}"]
     return "; ".join(filter(None, phrases))
 
 

@@ -24,7 +24,7 @@ HEADS: Final = {
     "down": ("Writes down", "RTO", (
         "The time from the start of the failure until every part of the accounts took payments again, and went on"
         " doing so. This is the outage that a recovery time objective (RTO) limits. Other accounts may have been"
-        " served meanwhile."
+        " served meanwhile. In a row with several faults, it is the sum of their outages."
     )),
     "reads-down": ("Reads down", "", "The same for reading a balance."),
     "failed": ("Failed", "", (

@@ -21,6 +21,7 @@ from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.words.advisory import reported_words, title_of
+from quorumquake.reports.words.losses import whole_loss
 from quorumquake.reports.words.run_facts import label_words, run_facts
 from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline, incident_title
 
@@ -109,6 +110,8 @@ def run_row(folder: RunFolder) -> IndexRow:
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)
     run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
+    if whole := whole_loss(results):
+        run.sentence = f"In all, {whole}. {run.sentence}"
     if loss := results.permitted_loss():
         run.has_loss = True
         run.sentence += "" if loss in run.sentence else f" {loss}."

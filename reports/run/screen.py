@@ -44,6 +44,7 @@ from quorumquake.reports.words.verdicts import (
     assumptions,
     coincidence_words,
     headline,
+    incident_sentences,
     incident_words,
     leading_anomaly,
     note_of,
@@ -107,7 +108,7 @@ def _add_incident(screen: FirstScreen, results: Results, story: Story | None) ->
             is_list = name in ("observed", "our faults")
             screen.incident(name, text, 2 if is_list else 3, may_grow=is_list)
     elif incident and incident_words(results):
-        screen.incident("incident", " ".join(incident.details), 5)
+        screen.incident("incident", " ".join(incident_sentences(results)), 5)
         screen.incident("context", coincidence_words(incident))
     else:
         screen.incident("incident", after_gist(anomaly), 6)

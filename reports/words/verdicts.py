@@ -34,6 +34,7 @@ from quorumquake.reports.words.advisory import reported_words
 from quorumquake.reports.words.blame import culprit_words, origin_words
 from quorumquake.reports.words.known import known_labels, recognition_words
 from quorumquake.reports.words.leading import leading
+from quorumquake.reports.words.losses import whole_loss
 
 _NAME: Final = 60  # characters of a name from outside
 _SENTENCE: Final = 600  # characters of a sentence of an incident
@@ -96,14 +97,23 @@ def anomaly_headline(anomaly: Anomaly) -> str:
 
 
 def incident_words(results: Results) -> str:
-    """Return a headline phrase on the first problem that clients saw, such as how many writes were lost.
+    """Return a headline phrase on the whole loss, or else on the first problem that clients saw.
 
     It is empty if there is no such problem, or if it has no count of the affected operations.
     """
     first = leading(results).incident
-    if first is None or first.count is None:
-        return ""
+    if (loss := whole_loss(results)) or first is None or first.count is None:
+        return loss
     return printable(first.sentence.removesuffix(".").replace("At least", "at least", 1), _SENTENCE)
+
+
+def incident_sentences(results: Results) -> list[str]:
+    """Return what the history proves about the leading incident, without the sentence that the headline has."""
+    first, anomaly = leading(results)
+    if first is None:
+        return []
+    is_quoted = first.count is not None or (anomaly and first.sentence.startswith(upper_first(gist(anomaly))))
+    return first.details if is_quoted and not whole_loss(results) else [first.sentence, *first.details]
 
 
 def incident_title(incident: Incident) -> str:
@@ -134,9 +144,7 @@ def incident_summary(results: Results) -> str:
     first = leading(results).incident
     if first is None:
         return ""
-    anomaly = leading(results).anomaly
-    is_in_headline = incident_words(results) or (anomaly and first.sentence.startswith(upper_first(gist(anomaly))))
-    proved = first.details if is_in_headline else [first.sentence, *first.details]
+    proved = incident_sentences(results)
     return " ".join(filter(None, (*(printable(sentence, _SENTENCE) for sentence in proved), coincidence_words(first))))
 
 

@@ -60,6 +60,7 @@ class Down(msgspec.Struct, frozen=True):
         regions: how many regions were seen to be down at some time.
         unseen: the longest further outage that could have gone unseen, because too little was tried.
         longest: the longest single outage, if ``seconds`` adds up those of several steps, or begins long before any.
+        forced: in the state ``forced``, the part of ``seconds`` that the faults forced; None if that is all of it.
     """
 
     state: Literal["none", "failover", "until-repair", "never", "forced"]
@@ -67,6 +68,7 @@ class Down(msgspec.Struct, frozen=True):
     regions: int = 0
     unseen: float = 0.0
     longest: Seconds | None = None
+    forced: Seconds | None = None
 
 
 class Service(msgspec.Struct, frozen=True):
@@ -162,6 +164,7 @@ class Row(msgspec.Struct, frozen=True):
         held: the sum of the lengths of its lasting faults; None in older drills, whose rows have one fault.
         title: the words that its scenario has for it; empty if they are those of ``FAILURES``.
         digest: equal for rows with equal steps; empty if they are those of our own row with this name.
+        in_force: when any of its faults was in force, from the start of the first; empty in older drills.
     """
 
     failure: str
@@ -183,6 +186,7 @@ class Row(msgspec.Struct, frozen=True):
     held: float | None = None
     title: str = ""
     digest: str = ""
+    in_force: list[tuple[float, float]] = []
 
 
 class Table(msgspec.Struct, frozen=True):

@@ -7,6 +7,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from quorumquake.checkers.incidents import diagnosis
@@ -106,7 +107,7 @@ def test_lost_transfers_are_those_that_the_servers_lack(monkeypatch):
     ]
     assert "killed at" in incident.coincides[0]
     assert "killed" not in incident.sentence
-    assert replace(run.results, incidents=[]) == run.judged
+    assert replace(run.results, incidents=[], lost=UNSET) == run.judged
 
 
 def test_stale_reads_are_those_that_the_deposed_leader_answered(monkeypatch):

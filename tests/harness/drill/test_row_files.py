@@ -122,7 +122,7 @@ def test_files_are_rows_that_stay_readable_without_them(tmp_path):
     options = ("--nodes", "3", "--payments", "5", "--seed", "1", "--failure-time", "10s")
     done = quorumquake("drill", *words, *options, "--limit", "both: down < 60s", cwd=tmp_path)
     assert done.returncode == ExitCode.UNKNOWN, done.stderr
-    assert "outage forced by the faults" in " ".join(done.stdout.split())
+    assert "forced by the faults" in " ".join(done.stdout.split())
     for path in paths:
         path.unlink()
     assert quorumquake("check", "runs/drill/latest", cwd=tmp_path).returncode == ExitCode.UNKNOWN
