@@ -6,13 +6,14 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.drill.attempts import NEVER, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.baseline import Unserved
 from quorumquake.checkers.drill.disaster.aftermath import with_aftermath
 from quorumquake.checkers.drill.down import Downtime
 from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, times_of
 from quorumquake.checkers.drill.meter import Meter, row_times
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.checkers.drill.service import Load, has_failures, why_no_baseline
+from quorumquake.checkers.drill.service import Load, has_failures
 from quorumquake.checkers.payments.audit import audit_of
 from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
 from quorumquake.harness.core.interfaces import CheckContext
@@ -75,6 +76,7 @@ class DrillChecker:
             "unknown" if note else True,
             details={"table": msgspec.to_builtins(table)},
             note=note,
+            assumed=[f"rate lowered to {table.payments:g} payments a second"] if record.lowered else [],
             shortfall=not record.damage,
         )
 
@@ -90,12 +92,16 @@ class _Drill:
         self._nemesis = history.nemesis_ops()
         self._end = int(history.time[-1])
         payments, reads = (attempts_of(history, f, workload) for f in ("transfer", READ))
-        self._load = Load(payments, begin.payments)
+        self._rate = record.lowered.payments if record.lowered else begin.payments
+        at_rate = payments.where(payments.due >= record.lowered.time) if record.lowered else payments
+        self._load = Load(at_rate, self._rate)
         self._audit = audit_of(history)
         self._money = Money(payments, self._audit)
         baseline = record.baseline
         self._usual_time = (baseline.start, baseline.end) if baseline and baseline.end <= self._end else None
         self._baseline = self._load.service(*self._usual_time) if self._usual_time else None
+        unserved = self._usual_time and Unserved.among(at_rate, self._rate, *self._usual_time)
+        self._why_no_baseline = unserved.why_no_baseline() if unserved else ""
         self._meter = Meter(record, payments, reads, self._load, self._money, self._baseline, self._is_final)
 
     def table(self, balance: int, vacancies: Sequence[Vacancy]) -> Table:
@@ -119,13 +125,14 @@ class _Drill:
         first_start = min((started.time for started in record.started.values()), default=NEVER)
         placement = next((snapshot for snapshot in reversed(record.snapshots) if snapshot.time <= first_start), None)
         table = Table(
-            self._begin.payments,
+            self._rate,
             [self._named(row) for row in rows.values()],
             self._baseline,
             accounts=len(placement.of_accounts) if placement else 0,
             regions=len(set(placement.of_accounts)) if placement else 0,
             all_regions=placement.total if placement else 0,
             lost=self._money.lost(0, NEVER),
+            is_overloaded=bool(self._why_no_baseline),
         )
         return msgspec.structs.replace(table, remarks=self._remarks_on(table))
 
@@ -146,14 +153,16 @@ class _Drill:
             raise NoFigures(record.damage or "the drill ended during this failure")
         if self._is_final and record.recovered is None:
             raise NoFigures(printable(ended.why_unsettled, 400) or "the recovery did not finish")
-        usual = self._baseline
-        if usual and (why_not := why_no_baseline(usual.due, usual.failed, self._begin.payments)):
-            raise NoFigures(why_not)
+        if self._why_no_baseline:
+            raise NoFigures(self._why_no_baseline)
         limit = min((other.time for other in record.started.values() if other.time > started.time), default=self._end)
         return times_of(started, ended, max(limit, ended.time), self._nemesis)
 
     def _remarks_on(self, table: Table) -> list[str]:
         found = []
+        if self._record.lowered:
+            rates = f"{self._begin.payments:g} payments a second even without a fault, so the drill sent {self._rate:g}"
+            found.append(f"The cluster did not keep {rates}.")
         if self._usual_time and (baseline := self._baseline):
             if has_failures(baseline):
                 failed = f"{baseline.failed:,} of {count(baseline.due, 'payment')} failed"

@@ -14,6 +14,7 @@ from quorumquake.harness.records.drill.entries import (
     Ended,
     Entry,
     Event,
+    Lowered,
     Regions,
     Skipped,
     Started,
@@ -34,6 +35,7 @@ class DrillRecord:
 
     def __init__(self, entries: Iterable[Entry]) -> None:
         self.begin: Begin | None = None
+        self.lowered: Lowered | None = None  # the last one
         self.baseline: Baseline | None = None
         self.snapshots: list[Regions] = []
         self.events: list[Event] = []
@@ -61,6 +63,10 @@ class DrillRecord:
                 has_rows = 0 < len(entry.failures) == len(names)
                 _require("a wrong plan", not self.begin and has_rows and _RATES[0] < entry.payments < _RATES[1])
                 self.begin = entry
+            case Lowered():
+                is_lower = self.begin and _RATES[0] < entry.payments < self.begin.payments
+                _require("a wrong rate", is_lower and not self.baseline)
+                self.lowered = entry
             case Baseline():
                 _require("a wrong baseline", not self.baseline and 0 <= entry.start < entry.end)
                 self.baseline = entry

@@ -1,6 +1,5 @@
 """How many payments failed and how slow the others were, and whether the harness or its machine was the limit."""
 
-import math
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
@@ -18,7 +17,6 @@ from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Second, Servi
 
 _SAMPLES: Final = {0.5: 10, 0.99: 100}  # the least number of samples for each quantile
 _NOTABLE_SHARE: Final = 0.01  # of the payments; more than this would change p99
-_DEAD_SHARE: Final = 0.5  # of the payments; if more fail without a fault, an outage looks like the baseline
 _LATE_NS: Final = 100 * MILLISECOND
 _LEAST_IDLE: Final = 0.1
 _MOST_HARNESS: Final = 0.9
@@ -124,23 +122,6 @@ def patience_of(baseline: Service | None) -> int:
 def has_failures(service: Service) -> bool:
     """Whether so many payments failed that p99 would be the latency of a failed payment."""
     return service.failed > _NOTABLE_SHARE * service.due
-
-
-def is_dead(due: int, failed: int) -> bool:
-    """Whether so many payments of a baseline failed that an outage would look the same."""
-    return failed > _DEAD_SHARE * due
-
-
-def why_no_baseline(due: int, failed: int, rate: float) -> str:
-    """Say that too many payments of a baseline failed, and which rate to try; empty if failures can be measured.
-
-    A slow payment that succeeds does not count.
-    """
-    if not is_dead(due, failed):
-        return ""
-    # An overloaded cluster completes far fewer payments than it could, so its successes say little about its capacity.
-    advice = f"try --payments {max(math.floor(rate / 4), 1)}" if rate > 1 else "check the cluster and its machine"
-    return f"{failed:,} of {count(due, 'payment')} failed before the first fault; {advice}"
 
 
 def flattering_p99(service: Service, baseline: Service | None) -> list[str]:

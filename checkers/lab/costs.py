@@ -8,11 +8,12 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorumquake.checkers.drill.attempts import NEVER, Attempts, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.baseline import Unserved
 from quorumquake.checkers.drill.failure_times import NoFigures, require_sound, times_among
 from quorumquake.checkers.drill.meter import CONTEXT_NS, Meter
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.checkers.drill.service import Load, has_failures, is_dead
+from quorumquake.checkers.drill.service import Load, has_failures
 from quorumquake.checkers.lab.course import CALM_NS, Course
 from quorumquake.checkers.payments.audit import Audit, audit_of
 from quorumquake.harness.core.op import HEAL_ALL, READ, REQUESTS, Op
@@ -84,11 +85,10 @@ class Lab:
         if (times := self.course.baselines(start).get(rate.rate)) is None:
             calm = f"{CALM_NS // SECOND} s without a fault at {rate.rate:g} payments a second"
             raise NoFigures(f"a baseline needs {calm}, and the lab had none before")
-        usual = Load(_due_in(self.payments, *times), rate.rate).service(*times)
-        if is_dead(usual.due, usual.failed):
-            failed = f"{usual.failed:,} of {count(usual.due, 'payment')} failed"
-            raise NoFigures(f"{failed} even without a fault; try a lower rate")
-        return usual
+        payments = _due_in(self.payments, *times)
+        if (unserved := Unserved.among(payments, rate.rate, *times)).are_too_many:
+            raise NoFigures(f"{unserved.describe()}; try a lower rate")
+        return Load(payments, rate.rate).service(*times)
 
     def _row(
         self, group: Group, faults: Sequence[InjectedFault], ops: Sequence[Op], rate: Rate, baseline: Service

@@ -468,6 +468,7 @@ class RunSpec(RunOptions):
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
+        may_lower_payments: whether a drill lowers ``payments`` until its baseline is clean, as the user named no rate.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
         only_reports: whether rules and leaks fail the run only on request, as in the runs of 0.6.0 and older.
@@ -485,6 +486,7 @@ class RunSpec(RunOptions):
     added_locks: bool = False
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
+    may_lower_payments: bool = False
     only_reports: bool = False
     has_opening: bool = False
     named_limits: tuple[str, ...] = ()
@@ -514,6 +516,7 @@ class RunSpec(RunOptions):
         limit = RUN["time-limit"]
         omitted = {"out", "no-keep-data", "debug-info", *LABELS}
         omitted |= {limit.name} if self.drill else set()
+        omitted |= {"payments"} if self.may_lower_payments else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
             names = tuple("deep" if name == "all" else name for name in names)

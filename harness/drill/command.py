@@ -6,7 +6,6 @@ from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes, run_trials, tested_words, write_for_ci
 from quorumquake.harness.campaigns.processes import processes
@@ -163,7 +162,7 @@ def _why_no_further_run(outcome: RunOutcome, *, has_new_servers: bool) -> str:
     if outcome.code == ExitCode.USAGE:
         return "the servers refuse these options"
     table = table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.folder else None
-    if table and table.baseline and why_no_baseline(table.baseline.due, table.baseline.failed, table.payments):
+    if table and table.is_overloaded:
         return "the cluster does not keep this rate of payments even without a fault"
     is_sound = outcome.code == ExitCode.VALID and table and all(row.state != "unknown" for row in table.rows)
     return "" if has_new_servers or is_sound else "this one may have left the cluster unwell"

@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
+from quorumquake.checkers.lab.recent import Recent
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
@@ -109,6 +110,8 @@ class Drill(RecordedCheck):
         self._keys = self.settings.watched_keys = list(self._workload.account_keys())
         self._orders = Orders()
         self._service = ServiceLevel()
+        self._early = Recent(self._workload)
+        self._has_baseline: Callable[[], bool] = bool
         self._rows: asyncio.Task[None] | None = None
         self._injector = DisasterFaults(self._orders)
         self._disaster: Course | None = None
@@ -139,9 +142,11 @@ class Drill(RecordedCheck):
             watch,
             orders=self._orders,
             service=self._service,
+            early=self._early,
             record=self._record,
             disaster=self._disaster,
         )
+        self._has_baseline = lambda: rows.has_baseline
         if self._disaster:
             self._disaster.follow(clock)
         deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
@@ -167,6 +172,8 @@ class Drill(RecordedCheck):
         return later(ctx, ctx.time + _HELD_NS) if is_held else self._load.next(ctx)
 
     def _note_payment(self, op: Op) -> None:
+        if op.f == "transfer" and not self._has_baseline():
+            self._early.observe(op)
         if op.f == "transfer" and op.type != INVOKE:
             self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
 

@@ -139,8 +139,8 @@ def _length(rows: Sequence[Row]) -> float:
 
 
 def payments_of(drill: DrillResult) -> float:
-    """Return how many payments were due each second; 0 if no run has a table."""
-    return next((repeat.table.payments for repeat in drill.repeats if repeat.table), 0.0)
+    """Return how many payments were due each second, in the repeat with the fewest; 0 if no run has a table."""
+    return min((repeat.table.payments for repeat in drill.repeats if repeat.table), default=0.0)
 
 
 def _evidence(tested: Tested, unit: Unit) -> str:

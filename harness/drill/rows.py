@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.drill.service import why_no_baseline
+from quorumquake.checkers.drill.baseline import Unserved
+from quorumquake.checkers.lab.recent import Recent
 from quorumquake.cluster.api.drill import Lookout, Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -20,7 +21,7 @@ from quorumquake.harness.drill.orders import Orders, Played
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
-from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
+from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Lowered, Skipped, Started
 from quorumquake.nemesis.blast_radius import forbidden_nodes, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.situation import NotApplicable, Topology
@@ -38,7 +39,10 @@ _RAISE_SCORE: Final = ("disk-latency", "cpu-starve", "disk-stall", "disk-slow")
 
 
 class Rows:
-    """Runs the rows of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments."""
+    """Runs the rows of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments.
+
+    So must ``early``, until ``has_baseline`` is true.
+    """
 
     def __init__(
         self,
@@ -49,6 +53,7 @@ class Rows:
         *,
         orders: Orders,
         service: ServiceLevel,
+        early: Recent,
         record: Callable[[Entry], None],
         disaster: Course | None = None,
     ) -> None:
@@ -59,6 +64,8 @@ class Rows:
         self._watch = watch
         self._orders = orders
         self._service = service
+        self._early = early
+        self.has_baseline = False
         self._record = record
         self._recovery = Recovery(run, clock, lookout, watch, service)
         self._topology = Topology.of(run.cluster.nodes, (), ())
@@ -88,16 +95,35 @@ class Rows:
 
     async def _take_baseline(self, length_ns: int, rate: float) -> str:
         """Let the clients warm up, and record the baseline. Return why no failure can follow; empty if one can."""
-        await self._clock.sleep_until(WARM_UP_NS)
-        if why_not := await self._recovery.before_baseline():
-            return f"the cluster was not well before the first failure: {why_not}"
-        start = self._clock.now()
-        self._service.begin_baseline()
-        await self._pause(length_ns)
-        end = self._clock.now()
+        since = 0  # from then on, all payments are due at ``rate``
+        while True:
+            await self._clock.sleep_until(since + WARM_UP_NS)
+            if why_not := await self._recovery.before_baseline():
+                return f"the cluster was not well before the first failure: {why_not}"
+            start = self._clock.now()
+            await self._pause(length_ns)
+            # The first fault may meet the payments that are still open.
+            end = max(min(self._clock.now(), self._early.until), start + length_ns // 2)
+            payments = self._early.attempts("transfer")
+            payments = payments.where(payments.due >= since)
+            unserved = Unserved.among(payments, rate, start, end)
+            if not (unserved.are_too_many and self._run.features.spec.may_lower_payments and unserved.lower_rate):
+                break
+            rate = unserved.lower_rate
+            since = self._lower(rate, unserved.describe())
         self._record(Baseline(start, end, self._watch.facts(is_real=not self._run.cluster.deterministic)))
-        due = max(int(rate * (end - start) / SECOND), 1)
-        return why_no_baseline(due, due - self._service.end_baseline(end - start), rate)
+        is_usual = payments.is_ok & (payments.due >= start) & (payments.due < end)
+        self._service.set_baseline(payments.accounts[is_usual].ravel().tolist(), end - start)
+        self.has_baseline = True
+        return unserved.why_no_baseline()
+
+    def _lower(self, rate: float, why: str) -> int:
+        """Lower the rate of the payments, and return the time from which all of them follow it."""
+        self._run.features.settings.rate.change(self._clock.now(), rate)
+        since = self._clock.now() + SECOND  # the next payment at the old rate is due by then
+        self._record(Lowered(since, rate))
+        self._run.watcher.say(f"{why}; trying {count(int(rate), 'payment')} a second")
+        return since
 
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""

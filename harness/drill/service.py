@@ -28,27 +28,13 @@ class ServiceLevel:
     def __init__(self) -> None:
         self._recent: deque[Payment] = deque()
         self._usual: Counter[int] = Counter()
-        self._usual_payments = 0
-        self._baseline_ns = 0  # its length, once it is over
+        self._baseline_ns = WINDOW_NS
 
     def note(self, payment: Payment) -> None:
         """Count a payment."""
         self._recent.append(payment)
         while self._recent[0].ended < payment.ended - WINDOW_NS:
             self._recent.popleft()
-        if payment.is_ok and not self._baseline_ns:
-            self._usual.update(payment.accounts)
-            self._usual_payments += 1
-
-    def begin_baseline(self) -> None:
-        """Forget the successes so far."""
-        self._usual.clear()
-        self._usual_payments = 0
-
-    def end_baseline(self, length_ns: int) -> int:
-        """Keep the successes since ``begin_baseline`` as the usual ones, and return their number."""
-        self._baseline_ns = length_ns
-        return self._usual_payments
 
     def set_baseline(self, accounts: Iterable[int], length_ns: int) -> None:
         """Replace the baseline by one in which these accounts had their successes. Without any, all rates pass."""

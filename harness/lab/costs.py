@@ -58,7 +58,6 @@ class LabCosts(RecordedCheck):
             self.settings.watched_keys = workload.account_keys()
             self._writer = run.writer(COSTS)
             self._service = ServiceLevel()
-            self._service.set_baseline((), WINDOW_NS)
             self._groups = Groups(run, self._service, self._writer.add)
             self._so_far = CostsSoFar(workload, self.settings.rate, self._groups.all)
             self.settings.is_recovering = lambda: not self._why_unknown and self._groups.open is not None

@@ -272,6 +272,7 @@ def spec_of(
         accepted=asked.accepted,
         client_reason=asked.client_reason,
         has_auto_rate=asked.has_auto_rate,
+        may_lower_payments=bool(options.drill) and not {**file, **typed}.get("payments"),
         named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
     )
 

@@ -16,7 +16,7 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
 
     Attributes:
         failures: their names, in the order of the rows.
-        payments: how many are due each second.
+        payments: how many are due each second, unless the rate is ``Lowered``.
         settings: the timers of the servers and of the client that can govern a wait, each with its value as text.
             A store's timers have TiKV's keys, such as ``raftstore.raft-base-tick-interval``; the others begin with
             ``pd.`` or ``client.``. A timer that the servers do not report is missing.
@@ -29,6 +29,13 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
     settings: dict[str, str] = {}
     titles: dict[str, str] = {}
     digests: dict[str, str] = {}
+
+
+class Lowered(msgspec.Struct, frozen=True, tag="lowered"):
+    """The baseline was not clean. From this time on, so many ``payments`` are due each second."""
+
+    time: int
+    payments: float
 
 
 class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
@@ -141,5 +148,5 @@ class Skipped(msgspec.Struct, frozen=True, tag="skipped"):
     is_named: bool = False
 
 
-Entry = Begin | Baseline | Regions | Event | Strain | Started | Ended | Skipped | DisasterEntry
+Entry = Begin | Lowered | Baseline | Regions | Event | Strain | Started | Ended | Skipped | DisasterEntry
 DRILL: Final = Record[Entry]("drill.jsonl", Entry)

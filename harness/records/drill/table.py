@@ -192,6 +192,7 @@ class Table(msgspec.Struct, frozen=True):
         payments: how many payments were due each second.
         regions: how many of ``all_regions`` had accounts.
         lost: all lost transfers, also those outside any measured row; None if the audit is incomplete.
+        is_overloaded: whether too many payments failed without a fault, so that no failure was measured.
     """
 
     payments: float
@@ -202,6 +203,7 @@ class Table(msgspec.Struct, frozen=True):
     all_regions: int = 0
     lost: Transfers | None = None
     remarks: list[str] = []
+    is_overloaded: bool = False
 
 
 def title_among(rows: Sequence[Row]) -> str:

@@ -208,7 +208,7 @@ def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
         return dict.fromkeys(trials, RunOutcome(ExitCode.UNKNOWN, str(tmp_path), "", ""))
 
     begun = []
-    dead = Table(20, [], Service(600, 598, 0, None, None))
+    dead = Table(20, [], Service(600, 598, 0, None, None), is_overloaded=True)
     monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
     monkeypatch.setattr(command, "run_trials", run_trials)
     monkeypatch.setattr(command, "table_of", lambda _: dead)

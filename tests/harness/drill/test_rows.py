@@ -12,6 +12,7 @@ import pytest
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.drill import SeenRegion
+from quorumquake.cluster.api.errors import Unavailable, WriteConflict
 from quorumquake.cluster.sim import cluster as simulation
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.drill import SimLookout
@@ -256,10 +257,9 @@ def test_ctrl_c_undoes_the_fault(tmp_path, monkeypatch):
 def test_the_baseline_is_back_only_if_every_region_serves(succeeds, late_s, lack):
     regions = [SeenRegion(100 + account, range(account, account + 1), "kv1", ()) for account in range(20)]
     service = ServiceLevel()
+    service.set_baseline([number % 20 for number in range(500)], 10 * SECOND)
     for number in range(1000):
         time = number * SECOND // 50
-        if number == 500:
-            assert service.end_baseline(10 * SECOND)
         is_ok = number < 500 or succeeds(number, number % 20)
         service.note(Payment(time, time - late_s * SECOND, [number % 20], is_ok))
     why_not = service.why_not_back(regions, 10 * SECOND, 20 * SECOND)
@@ -285,6 +285,41 @@ def test_a_dead_baseline_stops_the_drill_and_names_a_lower_rate(monkeypatch):
     verdict, faults = verdict_of(plan_of("store-dies", payments=8))
     assert (verdict.valid, faults) == ("unknown", [])
     assert "--payments 2" in verdict.note
+
+
+def failing(monkeypatch, error, fails):
+    """Let a transaction fail at its start, after the warm-up of the first clients, if ``fails`` returns true."""
+
+    async def begin(self, *arguments, begin=SimStore.begin, **options):
+        if now_s() > 5 and fails():
+            raise error("planted")
+        return await begin(self, *arguments, **options)
+
+    monkeypatch.setattr(SimStore, "begin", begin)
+
+
+@pytest.mark.parametrize(("error", "valid"), [(Unavailable, "unknown"), (WriteConflict, True)])
+def test_a_tenth_of_failures_spoils_the_baseline_of_a_named_rate_unless_they_are_conflicts(monkeypatch, error, valid):
+    calls = itertools.count()
+    failing(monkeypatch, error, lambda: now_s() < FIRST_FAULT_S + 1 and next(calls) % 10 == 0)
+    verdict, faults = verdict_of(plan_of("slow-network", payments=6))
+    table = verdict.details["table"]
+    assert (verdict.valid, bool(faults), table["payments"]) == (valid, valid is True, 6)
+    assert table["baseline"]["failed"] >= 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("capacity", "rate", "valid"), [(100, 20, True), (12, 5, True), (0, 1, "unknown")])
+def test_an_unnamed_rate_is_lowered_until_the_baseline_is_clean(monkeypatch, capacity, rate, valid):
+    begun = Counter()
+    failing(monkeypatch, Unavailable, lambda: begun.update([int(now_s())]) or begun[int(now_s())] > capacity)
+    spec = make_spec("payments", {"accounts": 240, "regions": 3}, drill="slow-network", failure_time=2, nodes=3, seed=1)
+    assert "--payments" not in spec.command_line()
+    verdict, _ = verdict_of(plan_run(spec))
+    table = verdict.details["table"]
+    assert (verdict.valid, table["payments"], bool(verdict.assumed)) == (valid, rate, rate < 20)
+    assert abs(table["baseline"]["due"] - 10 * rate) <= 1
+    assert (table["baseline"]["failed"] == 0) == (valid is True)
 
 
 def test_a_slow_baseline_stops_nothing():
