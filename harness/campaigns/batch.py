@@ -20,6 +20,7 @@ from quorumquake.harness.config.output_kinds import MARKDOWN_MARK
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.slot import Slot
@@ -223,6 +224,7 @@ def write_for_ci(
 
     Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
     """
+    announce_broken_limits(limit for outcome in outcomes.values() for limit in outcome.broken_limits)
     if junit_file is not None:
         code = try_writing(lambda: write_whole(junit_file, junit(outcomes, tested)), code)
     if markdown_file is not None:

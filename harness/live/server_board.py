@@ -16,12 +16,13 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.live import EndedRun, Snapshot, View
-from quorumquake.harness.run.announcement import CHECKING, Announcement
+from quorumquake.harness.run.announcement import BROKEN_LIMITS, CHECKING, Announcement
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.index.page import find_runs
 from quorumquake.reports.index.rows import run_row
 
 MOST_EARLIER: Final = 30
+_MOST_LIMITS: Final = 3
 _PATH: Final = 4096  # characters
 _VERDICTS: Final[dict[str, Literal["valid", "invalid"]]] = {"valid": "valid", "anomaly": "invalid"}
 
@@ -124,9 +125,21 @@ class Board:
         result = self._rows.get(self._ended[0]) if len(self._ended) == 1 else None
         if result and result.verdict != _VERDICTS.get(verdict_of(code), "unknown"):
             result = None
-        step = sentence or ("" if result else f"The command has ended with exit code {code:d}: {verdict_of(code)}.")
+        step = sentence or ("" if result else f"The command has ended with exit code {code:d}: {self._why(code)}.")
         others = [run for run in earlier if run is not result]
         return View(served_at=time.time(), phase="ended", step=step, result=result, earlier=others, exit_code=int(code))
+
+    def _why(self, code: ExitCode) -> str:
+        """Return the verdict of the command. Exit code 1 stands for an anomaly and for a broken limit."""
+        file = self._announcements / BROKEN_LIMITS
+        limits = file.read_text("utf-8").splitlines() if code == ExitCode.ANOMALY and file.exists() else []
+        if not limits:
+            return verdict_of(code)
+        has_anomaly = any(row.verdict == "invalid" for path, row in self._rows.items() if path in self._ended)
+        more = [f"and {len(limits) - _MOST_LIMITS} more"] if limits[_MOST_LIMITS:] else []
+        words = "; ".join([*(limit.rstrip(".") for limit in limits[:_MOST_LIMITS]), *more])
+        broken = f"broken limits ({words})" if limits[1:] else f"a broken limit ({words})"
+        return f"an anomaly, and {broken}" if has_anomaly else broken
 
 
 def _newest(folders: set[Path]) -> list[Path]:

@@ -7,6 +7,7 @@ command has to pass an option to its runs, and the page never searches for them.
 import contextlib
 import os
 import secrets
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,14 @@ from quorumquake.harness.core.text import printable
 
 ANNOUNCEMENTS: Final = "QUORUMQUAKE_ANNOUNCEMENTS"  # the variable
 CHECKING: Final = "checking the history"
+BROKEN_LIMITS: Final = "broken-limits.txt"  # in that folder, with one on each line
+
+
+def announce_broken_limits(limits: Iterable[str]) -> None:
+    """Tell the page, if the command has one, which limits it has broken. The runs themselves may all be valid."""
+    if folder := os.environ.get(ANNOUNCEMENTS):
+        with contextlib.suppress(OSError):
+            Path(folder, BROKEN_LIMITS).write_text("\n".join(printable(limit, 400) for limit in limits), "utf-8")
 
 
 class Announcement(msgspec.Struct, frozen=True):

@@ -49,6 +49,25 @@ def test_the_page_shows_the_runs_of_a_command_with_workers(own_labs, tmp_path, w
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("words", "limit"),
+    [
+        (("gate", "gate.toml"), "p50 < 1ms"),
+        (
+            ("drill", "--only", "store-dies", "--failure-time", "10s", "--payments", "5", "--limit", "down < 5s"),
+            "down < 5s",
+        ),
+    ],
+    ids=["gate", "drill"],
+)
+def test_the_page_names_a_broken_limit_and_calls_it_no_anomaly(own_labs, tmp_path, words, limit):
+    (tmp_path / "gate.toml").write_text(f'limits = ["{limit}"]\n{GATE}')
+    views, code = views_of(*words, *(("--seed", "1") if "drill" in words else ()))
+    assert code == views[-1]["exit_code"] == ExitCode.ANOMALY
+    assert (limit in views[-1]["step"], "anomaly" in views[-1]["step"], views[-1]["result"]) == (True, False, None)
+
+
+@pytest.mark.long
 def test_the_page_of_a_simulated_search_gets_its_end(own_labs):
     views, code = views_of("explore", "bank", "--runs", "1", "--seed", "1", "--nemesis", "kill", "--concurrency", "2")
     assert code == views[-1]["exit_code"] == ExitCode.VALID
