@@ -4,6 +4,8 @@ import re
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
+from msgspec.structs import replace
+
 from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import count, listed
@@ -108,6 +110,10 @@ class DrillLimit(NamedTuple):
         return judged
 
     def _judge_row(self, row: Row) -> _Judged:
+        if row.state == "unknown" and row.down:  # it had no takeover; its figures can still break a limit
+            as_measured = self._judge_row(replace(row, state="measured"))
+            if as_measured.verdict == "broken":
+                return as_measured
         if row.state != "measured":
             return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
         judged = self._judge_figure(row.failure, figure_of(row, self.column))
