@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from quorumquake.harness.config.limits import WORST_FIRST, Limit, Verdict
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import count, listed
@@ -73,6 +75,10 @@ class DrillLimit(Limit):
         return judged
 
     def _judge_row(self, row: Row) -> _Judged:
+        if row.state == "unknown" and row.down:  # it had no takeover; its figures can still break a limit
+            as_measured = self._judge_row(replace(row, state="measured"))
+            if as_measured.verdict == "broken":
+                return as_measured
         if row.state != "measured":
             return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
         figure = row.service and _p99_of_all(row.service) if self.measure == "slow" else figure_of(row, self.measure)

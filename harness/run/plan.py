@@ -281,6 +281,7 @@ def spec_of(
         extends=asked.may_extend,
         accepted=asked.accepted,
         has_auto_rate=asked.has_auto_rate,
+        may_lower_payments=bool(options.drill) and not {**file, **typed}.get("payments"),
         named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
         added_commits=added_commits,
     )
