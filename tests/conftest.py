@@ -83,6 +83,12 @@ def pytest_runtest_setup(item):
     os.environ[NO_FIGURES] = "" if draws else "1"
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _own_receipts(tmp_path_factory):
+    """Keep the receipts of the tests' runs out of the user's state folder."""
+    os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+
+
 @pytest.fixture(autouse=True)
 def _own_garbage(request):
     """Collect the garbage of a test with servers, so that no later test gets the blame for its open sockets."""

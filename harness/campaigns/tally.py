@@ -23,6 +23,7 @@ from quorumquake.harness.history.run_folder import (
     make_latest_beside,
     read_if_sound,
 )
+from quorumquake.harness.stored.own_code import WORKLOAD, code_in, has_receipt, naming, require_named, write_receipt
 from quorumquake.harness.stored.tallies import TALLY_FILE
 
 TALLY: Final = "tally.json"
@@ -47,6 +48,10 @@ class Tally(msgspec.Struct):
     workload: str | None
     given: dict[str, Any]
     drawn: Count = 0
+
+    def code_named(self) -> dict[str, str]:
+        """Return the workload and the options that name code."""
+        return code_in({**self.given, WORKLOAD: self.workload})
 
 
 class _Kind(msgspec.Struct):
@@ -94,6 +99,14 @@ def read_tally[T: Tally](folder: Path, type_: type[T]) -> T:
 def write_tally(folder: Path, tally: Tally) -> None:
     """Write the tally atomically into the folder of its search. Raises EnvironmentFailure."""
     RunFolder.write_json(folder / TALLY, msgspec.structs.replace(tally, given=public_options(tally.given)))
+    if tally.code_named():
+        write_receipt(_as_stored(folder, tally))
+
+
+def _as_stored(folder: Path, tally: Tally) -> bytes:
+    """Return what the receipt of a search binds: its place, its options, and the folder with the workload's module."""
+    places = [folder.resolve(), *([Path.cwd()] if WORKLOAD in tally.code_named() else [])]
+    return msgspec.json.encode([*map(ascii, places), tally.workload, public_options(tally.given)], order="sorted")
 
 
 def with_release(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -113,6 +126,9 @@ def continued[T: Tally](
         UsageError: the tally is missing or damaged, or the command line contradicts it.
     """
     tally = read_tally(folder, type_)
+    if not has_receipt(_as_stored(folder, tally)):
+        with naming([workload or ""]):
+            require_named(tally.code_named(), typed, f"the search in {folder}", "name it: `explore {} --resume ...`")
     changed = {name: typed[name] for name in _MAY_CHANGE if name in typed}
     tally.given = read_options(tally.given | changed, fixed, f"{folder / TALLY}: ")
     for name, placeholder in RUNNING_CODE.items():

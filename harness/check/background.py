@@ -141,7 +141,7 @@ def serve(connection: socket.socket, path: str, harness_pid: int, *features: str
 
 
 def _do(folder: RunFolder, features: Sequence[str], job: EpochJob) -> EpochOutcome:
-    check = Check(Features.named(read_spec(folder), features), deadline=time.process_time() + SEARCH_S)
+    check = Check(Features.named(read_spec(folder, is_own=True), features), deadline=time.process_time() + SEARCH_S)
     epoch = EpochFolder(folder, job.epoch)
     history = check.load(epoch)
     if history is None:

@@ -12,6 +12,7 @@ from quorumquake.checkers.run.outline import EpochSummary, LongHistory, Outline,
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular
+from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, write_whole
@@ -61,14 +62,18 @@ def load_common(folder: RunFolder) -> History | None:
     return History.load(source) if source.size else None
 
 
-def history_of(check: Check, folder: RunFolder, outline: Outline | None = None) -> History:
-    """Return the history of a run; for a run with epochs, a ``LongHistory`` that is read only when needed."""
+def history_of(check: Check | None, folder: RunFolder, outline: Outline | None = None) -> History:
+    """Return the history of a run; for a run with epochs, a ``LongHistory`` that is read only when needed.
+
+    Without a ``check``, the history lacks the columns of its workload.
+    """
+    encoder = check.workload.encoder if check else PlainEncoder
     if not folder.is_long:
-        return History.load(folder.path, check.workload.encoder())
-    return LongHistory(folder, check.workload.encoder, lambda: outline or _read_outline(check, folder))
+        return History.load(folder.path, encoder())
+    return LongHistory(folder, encoder, lambda: outline or _read_outline(check, folder))
 
 
-def _read_outline(check: Check, folder: RunFolder) -> Outline:
+def _read_outline(check: Check | None, folder: RunFolder) -> Outline:
     """Return the combined statistics of all epochs (the parts of a long run).
 
     Skip damaged epochs; the run's verdict reports them.
@@ -78,7 +83,7 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
         with contextlib.suppress(UsageError):
             if summary := _read_summary(epoch):
                 outline.add(epoch.number, summary)
-            elif history := check.load(epoch):
+            elif check and (history := check.load(epoch)):
                 outline.add(epoch.number, _summary_of(check, history))
     return outline
 

@@ -1,5 +1,6 @@
 """Reads and writes what a run folder says of its run: the spec, the results and the history."""
 
+import dataclasses
 import platform
 from collections.abc import Mapping
 from pathlib import Path
@@ -13,10 +14,20 @@ from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.history.run_folder import RunFolder, read_regular
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.traces import TRACE_SEED
 from quorumquake.harness.stored.formats import Content
+from quorumquake.harness.stored.own_code import (
+    UnnamedWorkload,
+    code_in,
+    has_receipt,
+    is_import_path,
+    is_of_this_process,
+    named_workloads,
+    write_receipt,
+)
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.harness.system.version import own_version
@@ -26,8 +37,10 @@ from quorumquake.workloads.parts.registry import harmless_options, source_folder
 FORMAT: Final = 2
 
 
-def read_spec(folder: RunFolder) -> RunSpec:
-    """Read the spec of a run.
+def read_spec(folder: RunFolder, *, is_own: bool = False) -> RunSpec:
+    """Read the spec of a run. A workload in a module that the user has neither run nor named is ``UnnamedWorkload``.
+
+    ``is_own`` says that this program has just started the run, in another process.
 
     Raises:
         UsageError: there is none, or it is damaged.
@@ -35,14 +48,27 @@ def read_spec(folder: RunFolder) -> RunSpec:
     try:
         content = SPEC_FILE.load(folder.spec, Content)
         _refuse_newer(content, folder.spec)
-        if workload_folder := content.get("workload_folder"):
-            use_source_folder(str(workload_folder))
         content.pop("image", None)  # it gets rights in a cluster, so only the user may name it
-        return RunSpec.of({**content, "hosts": UNNAMED_HOSTS} if content.get("hosts") else content)
+        spec = RunSpec.of({**content, "hosts": UNNAMED_HOSTS} if content.get("hosts") else content)
+        if not is_own and (named := named_workloads()) and spec.workload not in named:
+            ran = printable(spec.workload)
+            raise UsageError(f"the run {folder.path} has the workload {ran}, which --workload does not name")
+        if is_own or _may_import(folder, spec.workload, str(content.get("workload_folder", ""))):
+            return spec
+        return dataclasses.replace(spec, workload=UnnamedWorkload(spec.workload))
     except OSError as error:
         raise UsageError(f"cannot read {folder.spec}: {error.strerror}") from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise UsageError(f"{folder.spec} is not the spec of a run: {error}") from None
+
+
+def _may_import(folder: RunFolder, workload: str, source: str) -> bool:
+    """Return whether a run's workload is built in, installed, named, or the user's own and still in its ``source``."""
+    if not is_import_path(workload):
+        return True
+    stored = read_regular(folder.spec)
+    is_own = is_of_this_process(stored) or (has_receipt(stored) and use_source_folder(workload, source))
+    return is_own or workload in named_workloads()
 
 
 def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
@@ -55,26 +81,7 @@ def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
 def read_results(folder: RunFolder) -> Results:
     """Read the results of a run. If they are missing, damaged or in a newer format, the run counts as not judged."""
     results = RESULTS_FILE.read_if_sound(folder.results, Results) or Results()
-    return results if results.schema_version <= Results().schema_version else Results()
-
-
-def has_other_history(stored: Results, sha256: str) -> bool:
-    """Return whether the stored results are about another history than the one with this digest."""
-    return stored.history_sha256 not in ("", sha256)
-
-
-def why_kept(stored: Results, new: Results) -> str:
-    """Return why a new check replaces the stored results only on request, as a clause; empty if it just does."""
-    if new.terms != stored.terms:
-        return "the run has other options"
-    if stored.stage != "judged":
-        return ""
-    if has_other_history(stored, new.history_sha256):
-        return "the history has changed since the stored verdict"
-    accusers = {each.checker for each in stored.verdicts if each.valid is False}
-    if accusers - {each.checker for each in new.verdicts} or (new.valid == "unknown" and stored.valid != "unknown"):
-        return "this check has decided less than the stored one"  # it had less time, or a record is gone
-    return ""
+    return results if results.schema_version <= Results().schema_version else Results(results.schema_version)
 
 
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
@@ -96,3 +103,5 @@ def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: s
     }
     del content["live"]  # a repeat is watched only on request
     folder.write_json(folder.spec, public_spec(content, harmless_options(spec.workload, spec.workload_options)))
+    if code_in(content):
+        write_receipt(read_regular(folder.spec))

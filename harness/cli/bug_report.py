@@ -10,7 +10,6 @@ from quorumquake.checkers.run.server_exits import CRASH
 from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.check.findings import finding_of
-from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.cli.search_folders import open_anomalies
 from quorumquake.harness.config.cluster_choice import parse_cluster
@@ -24,7 +23,7 @@ from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.run.stored import shown_history, write_report
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.bug_report.announce import Announcer, say_wrapped
@@ -213,7 +212,7 @@ def _write_from_copy(
 def _report_copy(copy: CleanCopy, spec: RunSpec, results: Results) -> Story | None:
     """Give the copy its own ``report.html``, and return its story; None if its history cannot be read."""
     try:
-        history = history_of(check_of(spec), copy.folder)
+        history = shown_history(spec, copy.folder)
         write_report(copy.folder, history)
     except UsageError:
         copy.left_out[REPORT] = "a file that it needs is missing or damaged"

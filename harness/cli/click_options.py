@@ -85,6 +85,26 @@ def takes_with_file(
     return decorate
 
 
+def names_workloads(command: Command) -> Command:
+    """Add ``--workload`` to a command that opens stored runs. They may then import the workloads that it names."""
+
+    @functools.wraps(command)
+    def call(named: Sequence[str], **arguments: Any) -> ExitCode:
+        with load("stored.own_code").naming(named):
+            return command(**arguments)
+
+    help_ = "Import this workload, although you have not run it here; may be repeated."
+    return click.option(
+        "--workload",
+        "named",
+        cls=GroupedOption,
+        heading=Group.GENERAL,
+        metavar="MODULE:CLASS",
+        multiple=True,
+        help=help_,
+    )(call)
+
+
 def watchable(out_in_file: Callable[..., str | None] = lambda **_: None) -> Callable[[Command], Command]:
     """Return a decorator that carries out ``--watch``, for a command that ``takes`` the options of ``WATCH``.
 

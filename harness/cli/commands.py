@@ -15,8 +15,7 @@ from quorumquake.harness.campaigns.batch import run_many
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.tally import TALLY, search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
-from quorumquake.harness.check.parts import history_of
-from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.check.verdicts import search_deadline
 from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.cli.history_commands import (
@@ -26,13 +25,13 @@ from quorumquake.harness.cli.history_commands import (
     in_run_folder,
     is_bare_history,
 )
-from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, report_epochs, warning_on_history
 from quorumquake.harness.cli.run_printing import (
     announce_load,
     forecast_memory,
     print_plan,
     run_and_print,
 )
+from quorumquake.harness.cli.run_reports import report_epoch, report_run
 from quorumquake.harness.config.command_options import (
     DETAILED_OUTPUT,
     ONLY_FOR_REAL_RUNS,
@@ -40,20 +39,28 @@ from quorumquake.harness.config.command_options import (
     output_of,
 )
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
-from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
+from quorumquake.harness.config.options import (
+    CERTIFICATES,
+    CLIENT,
+    HOSTS,
+    KUBERNETES,
+    OUT,
+    RUN,
+    SERVERS,
+    TRACES,
+    RunSpec,
+)
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.verdict import code_of
-from quorumquake.harness.feature import sections_of
-from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
+from quorumquake.harness.features.catalogue import options_that_fail
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.credentials import with_typed_credentials
 from quorumquake.harness.run.plan import plan_run, spec_of
@@ -67,14 +74,16 @@ from quorumquake.harness.run.scenario import (
     write_scenario,
 )
 from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, shared_options
-from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.run.stored_code import require_own_run, require_own_scenario
+from quorumquake.harness.stored.own_code import IMAGES
+from quorumquake.harness.stored.records import lost_records, unverifiable
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.drill.result import DRILL_RESULT, is_drill_folder
 from quorumquake.reports.index.page import find_runs, folders_with, has_rows, write_index
-from quorumquake.reports.run.html import write_epoch_report, write_file_report
+from quorumquake.reports.run.html import write_file_report
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.reports.words.run_facts import label_words
@@ -195,6 +204,7 @@ def _shared_with_scenario(path: Path, typed: Mapping[str, Any], file: Mapping[st
 
 def _read_aloud(path: Path, typed: Mapping[str, Any]) -> Scenario:
     """Read a scenario, and print its notes. Its title or its file names a run without a name."""
+    require_own_scenario(path, typed)
     scenario = read_scenario(path, typed)
     for note in scenario.notes:
         say(note)
@@ -238,8 +248,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if epoch:
         if "model" in typed:  # the run's report links to this page
             raise UsageError("--model is for a history without a run folder; use `quorumquake check --save` first")
-        results, history = check_one_epoch(epoch, Terms(), search_deadline(history_options(HistoryOptions, typed)))
-        show(str(write_epoch_report(epoch, results, history, sections_of(FEATURES))))
+        show(str(report_epoch(epoch, search_deadline(history_options(HistoryOptions, typed)))))
         return ExitCode.VALID
     if is_bare:
         results, history = load(FILES).check_file(path, history_options(HistoryOptions, typed))
@@ -263,24 +272,17 @@ def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
     if typed:
         what = "a search" if search else "a drill"
         raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has {what}")
-    return load("cli.search_folders").write_search_report(search) if search else load(_DRILLS).write_drill_report(path)
+    if search:
+        return load("cli.search_folders").write_search_report(search)
+    for run in find_runs(path if path.is_dir() else path.parent):
+        if warning := unverifiable(run, read_results(run)):
+            say(f"warning: {run.path}: {warning}")
+    return load(_DRILLS).write_drill_report(path)
 
 
 def _report_run(folder: RunFolder, trace_url: str) -> None:
-    before = read_results(folder)
     announce_run(folder)
-    warning, explained = "", None
-    if before.stage == "judged":
-        check = check_of(read_spec(folder))
-        history = history_of(check, folder)
-        if warning := warning_on_history(before, history):
-            say(f"{warning} `{command_text('check', folder.path)}` judges it again.")
-        elif before.valid is False and not before.incidents and not folder.is_long:  # the first release made none
-            explained = check.diagnose(before, history, folder)
-    else:
-        history = check_again(folder, Terms()).history
-    report_epochs(folder)
-    show(str(write_report(folder, history, trace_url=trace_url, warning=warning, results=explained)))
+    show(str(report_run(folder, trace_url)))
     if table_of(read_results(folder)):
         say(f"the page of the drill is {load(_DRILLS).write_drill_report(folder.path)}")
 
@@ -297,20 +299,28 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     return worst_code([finished.code, _compare_histories(before, finished, spec, details="details" in typed)])
 
 
+def _stored_spec(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
+    require_own_run(folder, typed)
+    return spec_to_repeat(folder)
+
+
 def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
     """Return the spec of a stored run, changed by the options that the user gave to ``replay``.
 
     Raises:
         UsageError: an option has no effect on the cluster of the run, or a file is wrong.
     """
-    spec = with_typed_credentials(spec_to_repeat(folder), typed)
-    for name, option in (CERTIFICATES | CLIENT).items():
+    spec = with_typed_credentials(_stored_spec(folder, typed), typed)
+    for name, option in (CERTIFICATES | CLIENT | SERVERS).items():
         if name in typed and not option.applies(spec.cluster_choice):
             raise UsageError(f"--{name} is for a run with {option.needs}")
     changes = {RUN[name].field: typed[name] for name in (*TRACES, *CERTIFICATES, *HOSTS, *KUBERNETES) if name in typed}
     if not CLIENT.keys().isdisjoint(typed):
         chosen = with_typed({}, typed)
         changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()}, client_reason="")
+    if spec.docker:
+        images = {SERVERS[name].field: typed[name] for name in IMAGES if name in typed}
+        changes["docker"] = dataclasses.replace(spec.docker, **images)
     changes["out"] = typed.get("out", str(folder.path.parent.parent))
     changes["shipped"] = None  # today's findings count, as does today's date
     changes["only_reports"] = False
@@ -347,7 +357,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         raise UsageError(
             f"{target} is a search, which shrinks its programs itself: use `{report}`, or name the folder of one run"
         )
-    spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else spec_to_repeat(RunFolder.open(target))
+    spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else _stored_spec(RunFolder.open(target), typed)
     spec = with_typed_credentials(spec, typed)
     if not spec.simulated:
         if target.suffix == ".toml":
@@ -441,5 +451,6 @@ def _verdict_of(run: Path) -> str:
     if results.stage != "judged":
         return "not judged"
     names = ", ".join(results.anomaly_names())
-    loss = results.permitted_loss()
-    return f"{verdict_of(code_of(results.valid))}{': ' + names if names else ''}{'; ' + loss if loss else ''}"
+    lost = lost_records(RunFolder(run), results)
+    remarks = filter(None, (results.permitted_loss(), lost and f"cannot be verified: {lost}"))
+    return "; ".join([f"{verdict_of(code_of(results.valid))}{': ' + names if names else ''}", *remarks])

@@ -41,6 +41,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.stored.own_code import named_workloads
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory
@@ -93,7 +94,7 @@ def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
                 continue
             outcome, ended = _check_limited(target, options)
             if in_run_folder(path) and is_drill_folder(drill := RunFolder.open(path).path.parent.parent):
-                load(_DRILLS).update_drill(drill)
+                load(_DRILLS).update_drill(drill, save=options.save)
             if outcome.error:
                 say(outcome.error)
             if outcome.output:
@@ -180,6 +181,8 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
         raise UsageError(f"{of_runs[0]} needs the folder of a whole run, and {target} is none")
     if in_run_folder(path) or EpochFolder.at(path):
         return _outcome_of_run(target, options, report)
+    if named_workloads():
+        raise UsageError(f"--workload is for the folder of a run, and {target} is none")
     keep_freed_memory()
     is_json = options.format == "json"  # the text does not show the SHA-256
     results, history = load(FILES).check_file(path, options, report, _read_known(options), sha256=is_json)
@@ -207,14 +210,20 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
     for name, value in only_for_files.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
-    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output  # noqa: PLC0415 (slow)
+    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output, unchecked  # noqa: PLC0415
     from quorumquake.harness.run.stored import terms_of  # noqa: PLC0415 (slow, and only needed for runs)
 
     known = None if options.known is None else _read_known(options)
     typed = terms_of(options.model, known, only_new=options.only_new, advisory=options.advisory)
-    if epoch := EpochFolder.at(Path(target)):
+    epoch = EpochFolder.at(Path(target))
+    folder = epoch.run if epoch else RunFolder.open(Path(target))
+    if unknown := unchecked(folder):
+        text = (
+            results_json(unknown, target, run=folder.path) if options.format == "json" else file_text(target, unknown)
+        )
+        return _CheckMessage(output=text, code=unknown.exit_code)
+    if epoch:
         return _outcome_of_file(target, options, *check_one_epoch(epoch, typed, search_deadline(options)))
-    folder = RunFolder.open(Path(target))
     announce_run(folder, options)
     results, history, why_kept, error = check_again(folder, typed, search_deadline(options), report, save=options.save)
     output = run_output(results, history, options, folder, target, is_report_stale=bool(why_kept))

@@ -14,6 +14,7 @@ from quorumquake.harness.cli.click_options import (
     has_binary,
     joined,
     load,
+    names_workloads,
     output_file_option,
     path_option,
     read_config,
@@ -53,7 +54,7 @@ from quorumquake.harness.config.command_options import (
     output_of,
 )
 from quorumquake.harness.config.option_table import DOCKER, SIM, Group
-from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, whole_number
+from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, is_unicode, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
     ADVISORY,
@@ -354,6 +355,7 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None)
 @takes_with_file(KNOWN, OUTPUT)
 @click.option("--upgrade", metavar="RUNS", help="Also report on these runs, which upgraded a cluster from A to B.")
 @output_file_option("--out", COMPARISON, "Write the comparison as an HTML page.")
+@names_workloads
 def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Path | None) -> ExitCode:
     """Compare the runs of two releases, or two drills.
 
@@ -406,6 +408,7 @@ def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
 @cli.command()
 @click.argument("targets", metavar="RUN_OR_HISTORY...", nargs=-1, required=True)
 @takes(CHECK)
+@names_workloads
 def check(**given: Any) -> ExitCode:
     """Check the history of a run, or one from another tool.
 
@@ -430,6 +433,7 @@ def convert(**options: Any) -> ExitCode:
 @cli.command()
 @click.argument("target", metavar="RUN_OR_HISTORY")
 @takes(HISTORY, _TRACES_OF_RUN)
+@names_workloads
 def report(**options: Any) -> ExitCode:
     """Write the HTML report of a run or history, and print its path.
 
@@ -444,12 +448,14 @@ def report(**options: Any) -> ExitCode:
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
     {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
     CLIENT | {"client": RUN["client"].with_default("that of the run")},
+    {name: SERVERS[name].with_default("that of the run") for name in ("pd-image", "kv-image")},
     HOSTS,
     KUBERNETES,
     _CREDENTIALS_OF_RUN,
     _TRACES_OF_RUN,
     DETAILED_OUTPUT,
 )
+@names_workloads
 def replay(folder: str, **options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
     return load("cli.commands").replay(folder, **options)
@@ -476,6 +482,7 @@ def known(**options: Any) -> ExitCode:
     ONLY_FOR_REAL_RUNS,
 )
 @output_file_option("--save-scenario", SCENARIO, "Save the shortest run as a scenario.")
+@names_workloads
 def shrink(source: Path, **given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
@@ -549,6 +556,9 @@ def invoke(arguments: list[str]) -> ExitCode:
     Raises:
         UsageError: the command line is wrong.
     """
+    if not is_unicode(arguments) and arguments[0] not in ("check", "report", "convert"):  # these store no names
+        place = next(place for place, word in enumerate(arguments) if not is_unicode(word))
+        raise UsageError(f"the word after `{['quorumquake', *arguments][place]}` must be text in UTF-8")
     try:
         return ExitCode(cli.main(arguments, prog_name="quorumquake", standalone_mode=False))
     except click.exceptions.NoArgsIsHelpError as error:

@@ -2,11 +2,12 @@
 
 import contextlib
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from quorumquake.harness.check.kept_results import has_other_history, why_kept
 from quorumquake.harness.check.parts import Checked
-from quorumquake.harness.check.stored_run import has_other_history, read_results, read_spec, why_kept
+from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.command_options import DetailedOutput
@@ -21,6 +22,7 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
@@ -29,6 +31,8 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
+from quorumquake.harness.stored.own_code import UnnamedWorkload
+from quorumquake.harness.stored.records import lost_records
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
 from quorumquake.reports.lab.screen import costs_screen
 from quorumquake.reports.run.details import run_text
@@ -39,6 +43,7 @@ from quorumquake.reports.servers.leaders import read_leaders
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import Pace
+from quorumquake.reports.words.verdicts import headline
 
 _CHANGED: Final = "The history has changed since the run recorded it."
 
@@ -60,7 +65,7 @@ class Rechecked(NamedTuple):
 def check_again(
     folder: RunFolder, typed: Terms, deadline: float = math.inf, report: Report = ignore, *, save: bool = False
 ) -> Rechecked:
-    """Check a stored run, and store the results unless they say something else about it than the stored ones.
+    """Check a stored run, and store the results unless that would lose a stored failure or figure.
 
     Args:
         folder: the run.
@@ -87,9 +92,8 @@ def check_again(
         results.terms = terms
     if words and (save or saved.words()):  # a later reader has not typed them
         results.warnings.append(f"This verdict holds under the options of `quorumquake check`: {listed(words)}.")
-    if has_other_history(before, results.history_sha256) or _CHANGED in before.warnings:
-        results.warnings.append(_CHANGED)
-    results.failure = before.failure  # the history does not show it
+    results.warnings += _changes_in(folder, before, results)
+    results.failure, results.record_sizes = before.failure, before.record_sizes  # the history does not show them
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
     if error:  # the run was incomplete, so even a valid history must not give exit code 0
         results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
@@ -102,6 +106,14 @@ def check_again(
     return Rechecked(results, history, reason, error)
 
 
+def _changes_in(folder: RunFolder, before: Results, results: Results) -> Iterator[str]:
+    """Yield a warning if the history has changed since the run, and one if its folder has lost records."""
+    if lost := lost_records(folder, before):
+        yield f"The run has recorded more than its folder has now: {lost}."
+    if has_other_history(before, results.history_sha256) or _CHANGED in before.warnings:
+        yield _CHANGED
+
+
 def _store(folder: RunFolder, before: Results, results: Results, history: History) -> None:
     """Write the results, and renew a report that shows other ones."""
     folder.write_json(folder.results, results)
@@ -111,22 +123,27 @@ def _store(folder: RunFolder, before: Results, results: Results, history: Histor
         write_report(folder, history)
 
 
-def warning_on_history(stored: Results, history: History) -> str:
-    """Return a sentence if the stored results are about another history than this one; otherwise empty."""
-    with contextlib.suppress(UsageError):  # an epoch is damaged or missing
-        if not has_other_history(stored, history.sha256()):
-            return ""
-    return "The history has changed since this verdict was stored, so the two may not fit together."
-
-
 def report_epochs(folder: RunFolder) -> None:
     """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
     from quorumquake.reports.run.html import write_epoch_report  # noqa: PLC0415 (slow, and few checks need it)
 
     for number in invalid_epochs(read_results(folder))[:REPORTED]:
-        epoch = EpochFolder(folder, number)
-        if (checked := Checked.saved(epoch)) and (history := check_of(read_spec(folder)).load(epoch)):
+        epoch, spec = EpochFolder(folder, number), read_spec(folder)
+        if (checked := Checked.saved(epoch)) and (source := epoch.open()).size:
+            is_unnamed = isinstance(spec.workload, UnnamedWorkload)
+            history = History.load(source, None if is_unnamed else check_of(spec).workload.encoder())
             write_epoch_report(epoch, checked.results, history, sections_of(FEATURES))
+
+
+def unchecked(folder: RunFolder) -> Results | None:
+    """Return an unknown verdict that quotes the stored one, if only the folder names the run's workload; else None."""
+    workload = read_spec(folder).workload
+    if not isinstance(workload, UnnamedWorkload):
+        return None
+    stored = read_results(folder)
+    quoted = f"The stored result, unverified: {headline(stored)}." if stored.stage == "judged" else ""
+    verdict = Verdict("workload", "unknown", note=workload.refusal())
+    return Results(stage="judged", workload=str(workload), verdicts=[verdict], warnings=[quoted] if quoted else [])
 
 
 def check_one_epoch(epoch: EpochFolder, typed: Terms, deadline: float) -> tuple[Results, History]:

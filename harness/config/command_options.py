@@ -104,7 +104,7 @@ class CheckOptions(HistoryOptions, DetailedOutput):
     )
     known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
     only_new: bool = option(False, FLAG, "Accept the bugs that quorumquake has found before, even if the run did not.")
-    save: bool = option(False, FLAG, "Store the verdict of a run also under other options, or for a changed history.")
+    save: bool = option(False, FLAG, "Store the verdict of a run even if it replaces a failure or a figure.")
     advisory: Mapping[str, str] = field(default_factory=dict)  # the typed options of ``ADVISORY``
 
 

@@ -4,7 +4,7 @@ import ipaddress
 import os
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeGuard
 
@@ -49,12 +49,23 @@ class OptionType(NamedTuple):
         Raises:
             UsageError: the value is wrong.
         """
+        if not is_unicode(value):
+            raise UsageError(f"{name} must be text in UTF-8")
         try:
             return self.convert(value)
         except ValueError, TypeError, AttributeError, OverflowError:
             shown = " ".join(value) if isinstance(value, tuple) else value
             quoted = "" if self.is_secret and not str(shown).isalnum() else f", not {shown!r}"
             raise UsageError(f"{name} must be {self.expected}{quoted}") from None
+
+
+def is_unicode(value: Any) -> bool:
+    """Return whether files can store a value. Python turns other bytes of a command line into lone surrogates."""
+    if isinstance(value, Mapping):
+        return is_unicode([*value, *value.values()])
+    if isinstance(value, list | tuple):
+        return all(map(is_unicode, value))
+    return not (isinstance(value, str | Path) and re.search(r"[\ud800-\udfff]", str(value)))
 
 
 def whole_number(low: int, high: int = LARGEST) -> OptionType:

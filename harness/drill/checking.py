@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from quorumquake.harness.campaigns.output_files import try_writing
+from quorumquake.harness.check.kept_results import keeps_figures
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.drill.folder import read_drill, runs_in, write_drill
 from quorumquake.harness.stored.drill import DRILL_FILE
@@ -27,13 +28,20 @@ def check_drill(folder: Path, check_runs: Callable[[list[str]], ExitCode], *, as
     return code
 
 
-def update_drill(folder: Path) -> None:
-    """Write the result and the page of a drill again, if a check has changed one of its runs."""
+def update_drill(folder: Path, *, save: bool) -> None:
+    """Write the result and the page of a drill again, if a check has changed a run; to lose anything needs ``save``."""
     try:
         result = read_drill(folder)
     except UsageError as error:
         say(f"warning: the drill of this run was not updated: {error}")
         return
     stored = DRILL_FILE.read_if_sound(folder / DRILL_RESULT, DrillResult)
-    if stored is None or (stored.code, stored.headline, stored.rows) != (result.code, result.headline, result.rows):
+    if stored and stored.has_ended and not save and _loses(stored, result):
+        say(f"{DRILL_RESULT} keeps a failure or figures that its runs no longer show; add --save to replace them")
+    elif stored is None or (stored.code, stored.headline, stored.rows) != (result.code, result.headline, result.rows):
         try_writing(lambda: write_drill(result), result.code)
+
+
+def _loses(stored: DrillResult, new: DrillResult) -> bool:
+    tables = ([repeat.table for repeat in each.repeats] for each in (stored, new))
+    return stored.code == ExitCode.ANOMALY != new.code or not keeps_figures(*tables)

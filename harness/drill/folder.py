@@ -20,8 +20,9 @@ from quorumquake.harness.drill.result import has_begun, planned_result, repeat_o
 from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFolder
 from quorumquake.harness.records.drill.table import ROW_NAME
 from quorumquake.harness.stored.drill import DRILL_FILE
+from quorumquake.harness.stored.records import unverifiable
 from quorumquake.harness.stored.spec import spec_content
-from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
+from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_of
 from quorumquake.reports.drill.page import write_drill_page
 from quorumquake.reports.drill.result import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
 from quorumquake.reports.drill.summary import summarise
@@ -31,6 +32,7 @@ from quorumquake.reports.words.verdicts import first_finding, headline
 RunKey = tuple[int, tuple[str, ...]]  # the seed and the failures
 
 _NO_RESULTS: Final = "Unknown: the results of the run are missing or damaged"
+_NO_RUNS: Final = "The table is the stored one, and cannot be verified: the runs of the drill are missing."
 
 
 def is_drill(path: Path) -> bool:
@@ -66,7 +68,8 @@ def read_drill(path: Path) -> DrillResult:
         return _read_one_run(RunFolder(folder))
     stored = _read_stored(folder)
     if stored.has_ended and not (folder / WORKLOAD).is_dir():  # the result was copied without its runs
-        return replace(stored, rows=summarise(stored.repeats, stored.named))  # it may lack a newer column
+        notes = list(dict.fromkeys([_NO_RUNS, *stored.notes]))
+        return replace(stored, rows=summarise(stored.repeats, stored.named), notes=notes)  # it may lack a newer column
     runs = list(_runs_of(stored)) or stored.repeats[:1]
     if stored.code == ExitCode.INTERRUPTED:
         runs.append(repeat_of(runs[-1].seed, INTERRUPTED_OUTCOME, folder))
@@ -132,7 +135,10 @@ def _stored_outcome(run: RunFolder) -> RunOutcome | None:
         known=results.known,
         assumed=results.assumptions(),
         reported=reported_findings(results),
-        warnings=list(warnings_of(results)),
+        warnings=[
+            *([RunWarning("warning", lost)] if (lost := unverifiable(run, results)) else []),
+            *warnings_of(results),
+        ],
         crowding=results.crowding,
     )
 

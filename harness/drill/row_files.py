@@ -21,6 +21,7 @@ from quorumquake.harness.records.drill.disasters import ALL_DISASTERS
 from quorumquake.harness.records.drill.table import BASELINE, FAILURES, ROW_NAME
 from quorumquake.harness.records.drill.written import WrittenRow
 from quorumquake.harness.run.scenario import Scenario, read_scenario
+from quorumquake.harness.run.stored_code import require_own_scenario
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.drill.result import WORKLOAD
 
@@ -46,6 +47,7 @@ def read_rows(paths: Sequence[Path], given: Mapping[str, Any]) -> RowFiles:
     rows: dict[str, WrittenRow] = {}
     scenarios: dict[Path, Scenario] = {}
     for path in paths:
+        require_own_scenario(path, given)
         scenario = scenarios[path] = read_scenario(path, _picked(given, ["cluster", "hosts"]))
         _require_row(path, scenario)
         if path.stem in rows:

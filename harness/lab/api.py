@@ -180,7 +180,7 @@ class _LabProcess:
         self._ask_to_end()
         path, results, *outcome = self.receive()
         folder = RunFolder(path)
-        return Finished(folder, results, history_of(check_of(read_spec(folder)), folder), *outcome)
+        return Finished(folder, results, history_of(check_of(read_spec(folder, is_own=True)), folder), *outcome)
 
     def close(self) -> None:
         """Wait for the end of the process. If this is interrupted, the lab still goes on healing."""

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.lab.costs import fault_id, measure_lab
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
@@ -24,6 +25,7 @@ from quorumquake.harness.records.drill.entries import Begin, Entry, Event, Regio
 from quorumquake.harness.records.lab import LAB, Rate
 from quorumquake.harness.records.live import Cost, Snapshot
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.stored.records import is_cut_short
 from quorumquake.reports.lab.section import lab_sections
 from quorumquake.reports.lab.words import sentence, title_of
 from quorumquake.workloads.payments import Payments
@@ -159,6 +161,8 @@ def _measure(case: CheckCase) -> Costs:
         return Costs()
     if not isinstance(case.workload, Payments):
         return Costs(why_unknown=_OTHER_WORKLOAD)
+    if folder and is_cut_short(folder, read_results(folder), COSTS.name):
+        raise UnusableRecord(f"{COSTS.name} is incomplete")
     rates = [entry for entry in LAB.read(folder, history.attachments) if isinstance(entry, Rate)]
     if not rates or not all(0 < each.rate <= 1e6 for each in rates):
         raise UnusableRecord(f"{LAB.name} has no usable rate")

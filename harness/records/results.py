@@ -101,6 +101,7 @@ class Results(msgspec.Struct):
         crowding: how others crowded the machine during the run, as a clause; unset if that was not measured.
         terms: the options of ``check`` under which the verdict holds; unset if the run's own decide.
         costs: what the faults of a lab have cost; unset for other runs. Read it with ``costs.costs_of``.
+        record_sizes: the bytes of the run's files of JSON lines at its end, by name; unset up to 0.7.0.
     """
 
     schema_version: int = 1
@@ -132,6 +133,7 @@ class Results(msgspec.Struct):
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     terms: Terms | msgspec.UnsetType = msgspec.UNSET
     costs: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
+    record_sizes: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""

@@ -31,6 +31,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.stored.records import record_sizes
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.nemesis.journal_healing import stopped_by
 
@@ -111,6 +112,7 @@ def _report(
 ) -> None:
     """Write the results and the report, with the first of the failures. If that fails, the results say so."""
     spec = plan.spec
+    results.record_sizes = record_sizes(folder)
     failure, *later = [each for each in failures if each] or [None]
     _note_failure(results, failure)
     if results.failure.startswith(EARLY_STOPS):  # that is no error, so it must not hide one

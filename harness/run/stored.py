@@ -8,6 +8,7 @@ from typing import Any
 
 from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
@@ -20,6 +21,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
+from quorumquake.harness.stored.own_code import UnnamedWorkload, naming
 
 
 def features_of(spec: RunSpec) -> Features:
@@ -74,6 +76,11 @@ def check_under(spec: RunSpec, terms: Terms, deadline: float = math.inf) -> Chec
     return Check(features_of(dataclasses.replace(spec, **changes)), terms.models, deadline)
 
 
+def shown_history(spec: RunSpec, folder: RunFolder) -> History:
+    """Return the history of a stored run for reports and figures, which need no code of a user."""
+    return history_of(None if isinstance(spec.workload, UnnamedWorkload) else check_of(spec), folder)
+
+
 def saved_terms(folder: RunFolder) -> Terms:
     """Return the terms that ``check --save`` has stored for a run."""
     return read_results(folder).terms or Terms()
@@ -87,13 +94,19 @@ def judge_run(
     deadline: float = math.inf,
     report: Report = ignore,
     known: Sequence[KnownAnomaly] | None = None,
+    workload: str = "",
 ) -> tuple[Results, History]:
     """Judge the history in a run folder, without writing anything.
 
     The arguments are those of ``judge``. If ``known`` is None, the run says which anomalies are accepted.
     Each epoch of a long run gets the time until ``deadline``.
+
+    Raises:
+        UsageError: the run's workload is ``MODULE:CLASS``, you have not run it here, and ``workload`` does not name it.
     """
-    check = check_under(read_spec(folder), saved_terms(folder) | terms_of(models, known), deadline)
+    with naming([workload] if workload else []):
+        spec = read_spec(folder)
+    check = check_under(spec, saved_terms(folder) | terms_of(models, known), deadline)
     return check_run(check, folder, interrupted=interrupted, report=report)
 
 

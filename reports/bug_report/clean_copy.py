@@ -145,7 +145,10 @@ class CleanCopy:
         return without_secrets(without_cluster_details(value) if self.hides_cluster else value)
 
     def _clean_json(self, path: Path, out: BinaryIO) -> None:
-        _write_indented(self._public(msgspec.json.decode(read_regular(path))), out)
+        content = msgspec.json.decode(read_regular(path))
+        if isinstance(content, dict):
+            content.pop("record_sizes", None)  # the cleaned records have other sizes
+        _write_indented(self._public(content), out)
 
     def _clean_json_lines(self, path: Path, out: BinaryIO) -> None:
         for line in _bounded_lines(path):

@@ -119,7 +119,7 @@ def _worst_first(found: Sequence[IndexRow]) -> list[IndexRow]:
 
 def _render(name: str, found: Sequence[IndexRow]) -> str:
     rows = _worst_first(found)
-    verdicts = Counter(row.verdict for row in rows)
+    verdicts = Counter(row.verdict for row in rows if _is_trial(row))  # a gate or a drill only sums up its runs
     groups: dict[str, dict[int, str]] = {}
     for number, row in enumerate(rows):
         for heading, sentence in row.findings.items():
@@ -138,7 +138,11 @@ def _render(name: str, found: Sequence[IndexRow]) -> str:
         kinds=listed(kinds),
         verdicts=verdicts,
         groups=groups,
-        choices={"verdict": list(verdicts), "workload": workloads, **({"incident": list(groups)} if groups else {})},
+        choices={
+            "verdict": list(dict.fromkeys(row.verdict for row in rows)),
+            "workload": workloads,
+            **({"incident": list(groups)} if groups else {}),
+        },
         script=script,
         script_hash=script_hash,
     )

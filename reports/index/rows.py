@@ -16,6 +16,7 @@ from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format
+from quorumquake.harness.stored.records import unverifiable
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.campaigns.trial import verdict_of
@@ -113,7 +114,7 @@ def run_row(folder: RunFolder) -> IndexRow:
         run.has_loss = True
         run.sentence += "" if loss in run.sentence else f" {loss}."
         run.findings["Permitted loss"] = f"{loss}."
-    run.sentence += reported_words(results) + _warnings(results)
+    run.sentence += f"{reported_words(results)}{_warnings(results)} {unverifiable(folder, results)}".rstrip()
     for finding in results.only_reported():
         sentence = upper_first(printable(finding.explanation.removeprefix(f"{finding.name}: "), TEXT))
         run.findings[f"{upper_first(title_of(finding))}, only reported"] = sentence

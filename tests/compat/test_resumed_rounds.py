@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.tally import TALLY, continued, write_tally
+from quorumquake.harness.campaigns.tally import TALLY, continued, read_tally, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.rounds.draw import draw_next
@@ -23,7 +23,7 @@ TALLIES = {
 
 
 def resumed(folder):
-    return continued(folder, RoundsTally, FIXED_IN_ROUNDS, {})
+    return continued(folder, RoundsTally, FIXED_IN_ROUNDS, read_tally(folder, RoundsTally).code_named())
 
 
 @pytest.mark.parametrize("release", TALLIES)

@@ -42,7 +42,8 @@ def names_of(results):
 def test_a_run_folder_opens_whole(run, files):
     folder = files / run
     before = json.loads((folder / "results.json").read_text())
-    checked = call("check", folder, "--format", "json")
+    named = ["--workload", before["workload"]] if ":" in before["workload"] else []
+    checked = call("check", folder, "--format", "json", *named)
     assert (checked.code, checked.json["valid"]) == (before["exit_code"], before["valid"]), checked
     after = json.loads((folder / "results.json").read_text())
     assert names_of(after) == names_of(before) or (run in OLD and names_of(after) and names_of(before))

@@ -9,12 +9,12 @@ A name is one of these:
 
 import functools
 import importlib
-import os
 import pkgutil
 import re
 import sys
 import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from importlib.machinery import PathFinder
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -23,11 +23,12 @@ from quorumquake import workloads
 from quorumquake.checkers.kinds import Kind
 from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import UsageError, unknown_name
-from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.interfaces import Workload, WorkloadOption
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.user_errors import explain, method_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.table.keys import TABLE_PREFIX
+from quorumquake.harness.stored.own_code import UnnamedWorkload
 from quorumquake.workloads.parts.base import MISTAKE, TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_checkers, check_class
 
@@ -72,8 +73,10 @@ def workload_class(name: str) -> type[Workload]:
     """Find a workload.
 
     Raises:
-        UsageError: there is none of that name, or its module cannot be imported.
+        UsageError: there is none of that name, its module cannot be imported, or only a stored file names it.
     """
+    if isinstance(name, UnnamedWorkload):
+        raise UsageError(name.refusal())
     if ":" in name:
         return _by_path(name)
     if name.endswith(".py"):
@@ -107,7 +110,12 @@ def workload_options(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
 
 def harmless_options(name: str, values: Mapping[str, Any]) -> list[str]:
     """Return the options of a workload that hold no credential, because their values come from its source."""
-    return [each.name for each in workload_class(name).OPTIONS if each.choices or values.get(each.name) == each.default]
+    return [each.name for each in declared_options(name) if each.choices or values.get(each.name) == each.default]
+
+
+def declared_options(name: str) -> Sequence[WorkloadOption]:
+    """Return the options that a workload declares; none if only a stored file names it."""
+    return () if isinstance(name, UnnamedWorkload) else workload_class(name).OPTIONS
 
 
 def options_in_file(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -208,7 +216,9 @@ def _installed(name: str) -> type[Workload] | None:
 
 def _by_path(path: str) -> type[Workload]:
     module_name, _, class_name = path.partition(":")
-    _add_to_path(str(Path.cwd()))
+    found = PathFinder.find_spec(module_name.partition(".")[0])
+    if not (found and found.origin):  # the current folder may be that of somebody's run
+        _add_to_path(str(Path.cwd()))
     module = _import(path, lambda: importlib.import_module(module_name))
     if not hasattr(module, class_name):
         raise _choose(module_name, f"{module_name} ({getattr(module, '__file__', 'built in')})", class_name)
@@ -265,7 +275,7 @@ def _checked(path: str, found: Any) -> type[Workload]:
     return found
 
 
-# A run folder names the folder of the user's module, so that commands find it from everywhere.
+# The user's own run names the folder of its module, so that commands find it from everywhere.
 
 
 def source_folder(name: str) -> str:
@@ -276,13 +286,12 @@ def source_folder(name: str) -> str:
     return str(Path(next(iter(getattr(package, "__path__", [package.__file__])))).parent)
 
 
-def use_source_folder(folder: str) -> None:
-    """Add a folder to Python's import path, but only if the current user owns it.
-
-    The path comes from a run's saved files, which anyone may have written.
-    """
-    if Path(folder).is_dir() and Path(folder).stat().st_uid == os.getuid():
+def use_source_folder(name: str, folder: str) -> bool:
+    """Add the ``source_folder`` of the user's own run to Python's import path; return whether it has the module."""
+    has_module = bool(folder and PathFinder.find_spec(name.partition(":")[0].partition(".")[0], [folder]))
+    if has_module:
         _add_to_path(folder)
+    return has_module
 
 
 def _add_to_path(folder: str) -> None:

@@ -23,7 +23,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import SIM
-from quorumquake.harness.config.options import RUN, RunSpec
+from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunSpec
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -55,6 +55,7 @@ from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
+from quorumquake.harness.stored.own_code import WORKLOAD, code_in
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.explore.page import write_search_page
 from quorumquake.reports.explore.rounds import RoundsSummary
@@ -162,6 +163,9 @@ def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any
     tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
     for round_ in tally.rounds:
         sort_of(round_.recipe)  # refuses the search of a newer version now, and not after its last round
+        drawn = {**round_.recipe.options, WORKLOAD: round_.recipe.workload}  # later rounds are variants of these
+        if code_in(drawn).items() - tally.code_named().items() or RUNNING_CODE.keys() & drawn.keys():
+            raise UsageError(f"the search in {folder} is damaged: round {round_.number} names code of its own")
     return tally
 
 

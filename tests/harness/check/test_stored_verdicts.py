@@ -1,13 +1,14 @@
-"""``check`` replaces a stored verdict only by one on the same history under the same options, or on request."""
+"""``check`` replaces stored results only if no failure and no figure is lost, or on request."""
 
 import json
 import shutil
 
 import pytest
 
-from quorumquake.harness.check.stored_run import read_results, why_kept
+from quorumquake.harness.check.kept_results import why_kept
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.cli import invoke
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict, worst
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -92,10 +93,52 @@ def test_a_changed_history_replaces_the_verdict_only_on_request(folder, capsys):
     assert "history has changed" in read_results(folder).warnings[-1]
 
 
+def judged(*verdicts, **fields):
+    return Results(stage="judged", valid=worst(each.valid for each in verdicts), verdicts=list(verdicts), **fields)
+
+
+def failed(*names, checker="a"):
+    return Verdict(checker, valid=False, anomalies=[Anomaly(name, [], "") for name in names])
+
+
+def measured(**details):
+    return Verdict("a", valid=True, details=details)
+
+
 @pytest.mark.parametrize(
-    ("verdicts", "is_kept"),
-    [([Verdict("a", "unknown")], True), ([Verdict("b", valid=True)], True), ([Verdict("a", valid=True)], False)],
+    ("stored", "new"),
+    [
+        (judged(failed()), judged(Verdict("a", "unknown"))),
+        (judged(failed()), judged(Verdict("b", valid=True))),
+        (judged(failed()), judged(Verdict("a", valid=True))),
+        (judged(failed()), judged(measured(), failed(checker="b"))),
+        (judged(failed("lost", "stale")), judged(failed("stale"))),
+        (judged(measured(), failure="no space", exit_code=4), judged(measured(), failure="no space", exit_code=0)),
+        (judged(measured(rows=[{"down": 14}])), judged(measured(rows=[{"down": 2}]))),
+        (judged(measured(rows=[{"down": 14}])), judged(measured(rows=[{"down": None}]))),
+        (judged(measured(), costs={"groups": [{"down": 14}]}), judged(measured(), costs={"groups": []})),
+        (Results(schema_version=2), judged(measured())),
+    ],
 )
-def test_a_check_that_decides_less_keeps_the_stored_verdict(verdicts, is_kept):
-    stored = Results(stage="judged", valid=False, verdicts=[Verdict("a", valid=False)])
-    assert bool(why_kept(stored, Results(stage="judged", valid=verdicts[0].valid, verdicts=verdicts))) == is_kept
+def test_a_check_that_would_lose_a_failure_or_a_figure_stores_nothing(stored, new):
+    assert why_kept(stored, new)
+
+
+@pytest.mark.parametrize(
+    ("stored", "new"),
+    [
+        (Results(), judged(measured())),
+        (judged(Verdict("a", "unknown")), judged(measured())),
+        (judged(measured()), judged(failed("lost"))),
+        (judged(failed("lost")), judged(failed("lost", "stale"))),
+        (judged(measured(down=14, words="old")), judged(measured(down=14, words="new", lost=0))),
+    ],
+)
+def test_a_check_that_only_adds_is_stored(stored, new):
+    assert not why_kept(stored, new)
+
+
+@pytest.mark.long
+def test_a_check_of_an_unchanged_run_confirms_all_its_figures(folder, capsys):
+    assert check(folder) == 1
+    assert "--save" not in capsys.readouterr().err

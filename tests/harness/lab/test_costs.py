@@ -124,6 +124,15 @@ def test_a_damaged_record_costs_only_the_figures(long_lab, tmp_path, content):
     assert (code, costs["groups"], COSTS.name in costs["why_unknown"]) == (ExitCode.VALID, [], True)
 
 
+def test_a_record_that_is_cut_short_is_named_and_the_stored_figures_stay(long_lab, tmp_path):
+    copy = shutil.copytree(long_lab[0].folder.path, tmp_path / "run")
+    stored, lines = (copy / "results.json").read_bytes(), (copy / COSTS.name).read_bytes().splitlines(keepends=True)
+    (copy / COSTS.name).write_bytes(b"".join(lines[: len(lines) // 2]))
+    _, costs = checked(copy)
+    assert (costs["groups"], COSTS.name in costs["why_unknown"]) == ([], True)
+    assert (copy / "results.json").read_bytes() == stored
+
+
 @pytest.mark.parametrize(
     "faults",
     [

@@ -55,6 +55,14 @@ def test_a_broken_limit_of_a_gate_turns_the_index_red(tmp_path):
     assert index_of(slow.parent)[:2] == ("invalid", "Not valid: a limit was broken in 1 of 2 runs")
 
 
+def test_the_index_counts_the_runs_of_a_gate_once(tmp_path):
+    stored_run(tmp_path), stored_run(tmp_path)
+    store_gate(tmp_path, GateResult("gate.toml", 0, "2 runs: 2 valid"))
+    _, _, verdicts, page = index_of(tmp_path)
+    assert verdicts == ["valid"] * 3
+    assert re.findall(r"valid.*<dd>(\d+)", page) == ["2"]
+
+
 @pytest.mark.long
 def test_the_index_that_a_red_gate_names_is_red(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
