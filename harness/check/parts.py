@@ -10,8 +10,10 @@ import msgspec
 from quorumquake.checkers.epochs.old_data import LastState
 from quorumquake.checkers.run.outline import EpochSummary, LongHistory, Outline, summarise
 from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.pace import pace_of
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular
+from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, write_whole
@@ -43,12 +45,13 @@ class Checked(NamedTuple):
 def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
     """Check the history of one epoch (a part of a long run); return its results and its summary statistics."""
     results = check.diagnose(check.history(history, run, is_whole=False), history, run)
-    return Checked(results, _summary_of(check, history))
+    return Checked(results, _summary_of(check, history, run))
 
 
-def _summary_of(check: Check, history: History) -> EpochSummary:
-    summary = summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
-    summary.writes = check.writes(history, is_whole=False)
+def _summary_of(check: Check, history: History, run: RunFolder) -> EpochSummary:
+    spec, shown = check.spec, check.coverage({"main": 0}).measure(history)
+    summary = summarise(history, shown, spec.concurrency, spec.zones, pace_of(spec))
+    summary.writes = check.writes(history, run, is_whole=False)
     return summary
 
 
@@ -61,14 +64,18 @@ def load_common(folder: RunFolder) -> History | None:
     return History.load(source) if source.size else None
 
 
-def history_of(check: Check, folder: RunFolder, outline: Outline | None = None) -> History:
-    """Return the history of a run; for a run with epochs, a ``LongHistory`` that is read only when needed."""
+def history_of(check: Check | None, folder: RunFolder, outline: Outline | None = None) -> History:
+    """Return the history of a run; for a run with epochs, a ``LongHistory`` that is read only when needed.
+
+    Without a ``check``, the history lacks the columns of its workload.
+    """
+    encoder = check.workload.encoder if check else PlainEncoder
     if not folder.is_long:
-        return History.load(folder.path, check.workload.encoder())
-    return LongHistory(folder, check.workload.encoder, lambda: outline or _read_outline(check, folder))
+        return History.load(folder.path, encoder())
+    return LongHistory(folder, encoder, lambda: outline or _read_outline(check, folder))
 
 
-def _read_outline(check: Check, folder: RunFolder) -> Outline:
+def _read_outline(check: Check | None, folder: RunFolder) -> Outline:
     """Return the combined statistics of all epochs (the parts of a long run).
 
     Skip damaged epochs; the run's verdict reports them.
@@ -78,8 +85,8 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
         with contextlib.suppress(UsageError):
             if summary := _read_summary(epoch):
                 outline.add(epoch.number, summary)
-            elif history := check.load(epoch):
-                outline.add(epoch.number, _summary_of(check, history))
+            elif check and (history := check.load(epoch)):
+                outline.add(epoch.number, _summary_of(check, history, folder))
     return outline
 
 

@@ -4,7 +4,7 @@ import ipaddress
 import os
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeGuard
 
@@ -49,12 +49,23 @@ class OptionType(NamedTuple):
         Raises:
             UsageError: the value is wrong.
         """
+        if not is_unicode(value):
+            raise UsageError(f"{name} must be text in UTF-8")
         try:
             return self.convert(value)
         except ValueError, TypeError, AttributeError, OverflowError:
             shown = " ".join(value) if isinstance(value, tuple) else value
             quoted = "" if self.is_secret and not str(shown).isalnum() else f", not {shown!r}"
             raise UsageError(f"{name} must be {self.expected}{quoted}") from None
+
+
+def is_unicode(value: Any) -> bool:
+    """Return whether files can store a value. Python turns other bytes of a command line into lone surrogates."""
+    if isinstance(value, Mapping):
+        return is_unicode([*value, *value.values()])
+    if isinstance(value, list | tuple):
+        return all(map(is_unicode, value))
+    return not (isinstance(value, str | Path) and re.search(r"[\ud800-\udfff]", str(value)))
 
 
 def whole_number(low: int, high: int = LARGEST) -> OptionType:
@@ -199,18 +210,18 @@ def _columns(value: Any) -> dict[str, str]:
     return value if isinstance(value, dict) else _pairs(re.split(r",(?=[^,=]+=)", value))
 
 
-_LONGEST_NS: Final = 30 * 86_400 * SECOND
+LONGEST_NS: Final = 30 * 86_400 * SECOND
 
 
 def _moment(value: Any) -> int:
     """Convert a time such as ``12.5s`` to nanoseconds. Unlike a duration it may be 0."""
-    if (time_ns := parse_duration(value)) is None or time_ns > _LONGEST_NS:
+    if (time_ns := parse_duration(value)) is None or time_ns > LONGEST_NS:
         raise ValueError
     return time_ns
 
 
 def _seconds(value: Any) -> float:
-    return _within(_moment(value), 1, _LONGEST_NS) / SECOND
+    return _within(_moment(value), 1, LONGEST_NS) / SECOND
 
 
 _LEAST_MEMORY: Final = 64 << 20  # the program itself needs this much

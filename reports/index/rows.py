@@ -16,11 +16,13 @@ from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format
+from quorumquake.harness.stored.records import unverifiable
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.words.advisory import reported_words, title_of
+from quorumquake.reports.words.losses import whole_loss
 from quorumquake.reports.words.run_facts import label_words, run_facts
 from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline, incident_title
 
@@ -109,11 +111,13 @@ def run_row(folder: RunFolder) -> IndexRow:
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)
     run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
+    if whole := whole_loss(results):
+        run.sentence = f"In all, {whole}. {run.sentence}"
     if loss := results.permitted_loss():
         run.has_loss = True
         run.sentence += "" if loss in run.sentence else f" {loss}."
         run.findings["Permitted loss"] = f"{loss}."
-    run.sentence += reported_words(results) + _warnings(results)
+    run.sentence += f"{reported_words(results)}{_warnings(results)} {unverifiable(folder, results)}".rstrip()
     for finding in results.only_reported():
         sentence = upper_first(printable(finding.explanation.removeprefix(f"{finding.name}: "), TEXT))
         run.findings[f"{upper_first(title_of(finding))}, only reported"] = sentence

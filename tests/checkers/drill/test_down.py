@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.drill.down import measure_down, remarks_on
 from quorumquake.checkers.drill.failure_times import FailureTimes
-from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.service import Load
+from quorumquake.checkers.outages.regions import regions_of
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.drill.entries import Forced, Regions, Strain
@@ -67,7 +67,8 @@ def columns(made):
 
 def measure(made, looks=FOUR_REGIONS, *, injection=(FAULT, FAULT), has_steps=False):
     times = FailureTimes(*map(ns, (*injection, REPAIR, REPAIR, END, END + DEADLINE)), has_steps=has_steps)
-    return measure_down(regions_of(columns(made), looks, times.start, times.end), times, SECOND // 4)
+    made = columns(made)
+    return measure_down(regions_of(made, made.touched, looks, times.start, times.end), times, SECOND // 4)
 
 
 def assert_down(found, state, seconds, within=1.0):
@@ -212,7 +213,10 @@ def test_a_payment_that_did_not_begin_has_failed_and_latency_counts_from_the_pla
 )
 def test_the_limits_of_the_test_itself_are_named(made, strain, words):
     strains = [Strain(ns(time), *(strain if FAULT < time <= 30 else (0, 1))) for time in range(0, END, 2)]
-    found = Load(columns(made()), 20).limits(ns(FAULT), ns(30), strains)
+    load = Load(columns(made()), 20)
+    found = load.limits(ns(FAULT), ns(30), strains)
+    blames_harness = not {"clients were free", "whole core"}.isdisjoint(words)
+    assert load.is_harness_limit(ns(FAULT), ns(30), strains, has_pause=False) == blames_harness
     assert [word in remark for word, remark in zip(words, found, strict=True)] == [True] * len(words)
 
 
@@ -227,7 +231,7 @@ def with_steps(outages, faults, forced=()):
     bounds = map(ns, (start, start, repair, repair, END, END + DEADLINE))
     times = FailureTimes(*bounds, has_steps=len(faults) > 1, faults=injected, forced=spans)
     made = columns(payments(*((EVERY, *outage) for outage in outages)))
-    return measure_down(regions_of(made, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
+    return measure_down(regions_of(made, made.touched, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
 
 
 @pytest.mark.parametrize(
