@@ -55,6 +55,7 @@ def local_capabilities() -> list[tuple[str, Capability]]:
     except EnvironmentFailure as failure:
         engine = None
         reason = Capability(available=False, reason=str(failure))
+    found: dict[str, Capability]
     if engine or is_privileged():
         trial = partial(helper.try_commands, engine) if engine else netns.try_commands
         found = NodeNetworks(list, trial).capabilities()
