@@ -185,9 +185,7 @@ def test_a_drill_gets_its_parts_and_loses_the_credentials_of_its_driver(read):
     assert SECRET not in drill.settings["--driver"]
 
 
-@pytest.mark.parametrize(
-    "top", ["# Repeat this run: quorumquake run --scenario FILE", 'recorded = { by = "0.7.0+g94" }']
-)
+@pytest.mark.parametrize("top", ["# Repeat this run: quorumquake run --scenario FILE", 'recorded = { by = "0.7.0" }'])
 def test_a_saved_scenario_keeps_its_links_and_loses_its_idle_faults(tmp_path, top):
     delay = '{ at = "1s", for = "2s", kind = "delay", on = "pds", direction = "both" }'
     idle = '{ at = "1s", for = "2s", kind = "network", on = "kv1", loss_ppm = 0, delay_ms = 0 }'
