@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Listed, carry_out
+from quorumquake.harness.campaigns.missing_faults import announce_skipped_faults
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
@@ -20,6 +21,7 @@ from quorumquake.harness.config.output_kinds import MARKDOWN_MARK
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.slot import Slot
@@ -33,6 +35,7 @@ from quorumquake.reports.drill.comparison import comparison_text
 from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.words.run_facts import planted_bug, planted_words
 from quorumquake.reports.words.verdicts import tested_cluster
 
 OnEnd = Callable[[str, RunOutcome], None]
@@ -133,6 +136,7 @@ def run_many(
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
     for note in plan.notes:
         say(note)
+    announce_skipped_faults([plan])
     announce_notes([plan.cluster], [spec])
     if seeded:
         specs = {f"{spec.workload}, seed {seeded_spec.seed}": seeded_spec for seeded_spec in seeded}
@@ -165,12 +169,12 @@ def tested_words(specs: Sequence[RunSpec]) -> str:
 
 
 def cluster_words(specs: Sequence[RunSpec]) -> str:
-    """Name the cluster of these runs, with its images if the harness starts it; empty if it is unknown."""
+    """Name the cluster of these runs, its images if the harness starts it, and a planted bug; empty if unknown."""
     words = tested_cluster(specs[0].cluster).removeprefix(" on ")
-    if not (docker := specs[0].docker):
-        return words
-    tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
-    return f"{words} ({docker.kv_image} and {docker.pd_image} at {tags})"
+    if docker := specs[0].docker:
+        tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
+        words += f" ({docker.kv_image} and {docker.pd_image} at {tags})"
+    return words and words + planted_words(planted_bug(spec.bug, spec.workload_options) for spec in specs)
 
 
 def publish(
@@ -216,16 +220,19 @@ def write_for_ci(
     limits: Sequence[LimitOutcome] = (),
     *,
     markdown_file: Path | None = None,
+    headline: str = "",
 ) -> ExitCode:
     """Write outcomes as JUnit XML and as Markdown if files are given, and as annotations in a job of GitHub Actions.
 
     ``tested`` names the cluster and its release. ``limits`` are those of a gate on its ordinary runs.
+    A search has its own ``headline``, because its outcomes are findings and not runs.
 
     Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
     """
+    announce_broken_limits(limit for outcome in outcomes.values() for limit in outcome.broken_limits)
     if junit_file is not None:
         code = try_writing(lambda: write_whole(junit_file, junit(outcomes, tested)), code)
     if markdown_file is not None:
-        text = f"{MARKDOWN_MARK}\n\n{markdown_summary(outcomes, tested, limits)}"
+        text = f"{MARKDOWN_MARK}\n\n{markdown_summary(outcomes, tested, limits, headline)}"
         code = try_writing(lambda: write_whole(markdown_file, text.encode()), code)
-    return try_writing(lambda: annotate_github(outcomes, tested, limits), code)
+    return try_writing(lambda: annotate_github(outcomes, tested, limits, headline), code)

@@ -72,7 +72,8 @@ class RunOptions:
             empty if ``driver`` or ``client_source`` alone chooses the library.
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
-        keeps_times: whether a person has written ``faults``. They then keep their times, and each must be verified.
+        keeps_times: whether ``faults`` keep their times, instead of waiting for the cluster to recover.
+        keeps_targets: whether a person has written ``faults``, although they wait; see ``has_written_faults``.
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
         rates: the changes of ``first_rate``, in the order of time.
@@ -185,7 +186,7 @@ class RunOptions:
     client: str = cluster_option(
         None,
         choice("tikv-client", "client-go", "client-rust"),
-        "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
+        "Client library for a real cluster. [default: client-go]",
         needs=REAL,
         off="tikv-client",
     )
@@ -249,7 +250,7 @@ class RunOptions:
     commit: str = load_option(
         "two-phase",
         choice("two-phase", "async", "one-phase", "pipelined", MIXED),
-        "How transactions commit; mixed leaves out pipelined.",
+        "How transactions commit; mixed leaves out pipelined. [default: two-phase; mixed for run and gate in Docker]",
         off="two-phase",
     )
     read_from: str = load_option(
@@ -371,12 +372,18 @@ class RunOptions:
     library: LibraryFacts | None = None
     faults: tuple[PlannedFault, ...] | None = None
     keeps_times: bool = False
+    keeps_targets: bool = False
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
     rates: tuple[RateChange, ...] = ()
     rows: tuple[WrittenRow, ...] = ()
     lab: bool = False
     live: bool = False
+
+    @property
+    def has_written_faults(self) -> bool:
+        """Whether each fault must hit just what it names, and must be verified."""
+        return self.keeps_times or self.keeps_targets
 
     @property
     def time_limit_ns(self) -> int:
@@ -464,12 +471,13 @@ class RunSpec(RunOptions):
         accepted: the entries that the file of ``known`` had when the run was planned.
         shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
             its fix then. None: those of this version of quorumquake.
-        client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
+        may_lower_payments: whether a drill lowers ``payments`` until its baseline is clean, as the user named no rate.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
+        added_commits: whether the harness chose ``mixed`` for ``commit``, so that the run requires none of its ways.
         only_reports: whether rules and leaks fail the run only on request, as in the runs of 0.6.0 and older.
     """
 
@@ -479,12 +487,13 @@ class RunSpec(RunOptions):
     added: tuple[str, ...] = ()
     accepted: tuple[KnownAnomaly, ...] = ()
     shipped: dict[str, tuple[str, ...]] | None = None
-    client_reason: str = ""
     server: str = ""
     needs_overlap: bool = False
     added_locks: bool = False
+    added_commits: bool = False
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
+    may_lower_payments: bool = False
     only_reports: bool = False
     has_opening: bool = False
     named_limits: tuple[str, ...] = ()
@@ -514,6 +523,8 @@ class RunSpec(RunOptions):
         limit = RUN["time-limit"]
         omitted = {"out", "no-keep-data", "debug-info", *LABELS}
         omitted |= {limit.name} if self.drill else set()
+        omitted |= {"payments"} if self.may_lower_payments else set()
+        omitted |= {"commit"} if self.added_commits and self.commit == MIXED else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
             names = tuple("deep" if name == "all" else name for name in names)

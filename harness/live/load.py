@@ -1,12 +1,12 @@
 """Counts the workload's operations of each second. Times are in ns."""
 
-import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from quorumquake.checkers.outages.writes import Layout
+from quorumquake.harness.core.figure import percentile
 from quorumquake.harness.core.op import DUE, FAIL, INFO, INVOKE, OK, PART, READBACK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.live.writes import RecentWrites
@@ -77,8 +77,8 @@ class RecentLoad:
         """Close the current second if ``number`` is a later one, and forget those before the window."""
         if number <= self._current:
             return
-        if took := sorted(self._latencies):
-            self._second(self._current).p99_ms = round(took[math.ceil(0.99 * len(took)) - 1] / MILLISECOND, 1)
+        if self._latencies:
+            self._second(self._current).p99_ms = round(percentile(self._latencies, 0.99) / MILLISECOND, 1)
         for old in range(self._current - WINDOW_S, min(number - WINDOW_S, self._current + 1)):
             self._seconds.pop(old, None)
         self._current, self._latencies = number, []

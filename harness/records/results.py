@@ -102,6 +102,7 @@ class Results(msgspec.Struct):
         terms: the options of ``check`` under which the verdict holds; unset if the run's own decide.
         costs: what the faults of a lab have cost; unset for other runs. Read it with ``costs.costs_of``.
         lost: the writes that all incidents together have lost; unset if none is known to be.
+        record_sizes: the bytes of the run's files of JSON lines at its end, by name; unset up to 0.7.0.
     """
 
     schema_version: int = 1
@@ -134,6 +135,7 @@ class Results(msgspec.Struct):
     terms: Terms | msgspec.UnsetType = msgspec.UNSET
     costs: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
     lost: Loss | msgspec.UnsetType = msgspec.UNSET
+    record_sizes: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""

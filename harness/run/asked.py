@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice, choose_library
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO, default_library
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import ClusterChoice, parse_cluster
 from quorumquake.harness.config.option_types import AUTO
@@ -18,8 +18,16 @@ from quorumquake.harness.run.clusters import faults_on_hosts
 from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL, SETS
-from quorumquake.workloads.parts.registry import APPLICATION, mistake_option, options_in_file, workload_options
+from quorumquake.workloads.parts.registry import (
+    APPLICATION,
+    mistake_option,
+    options_in_file,
+    traits_of,
+    workload_class,
+    workload_options,
+)
 
+_OUR_WORKLOADS: Final = "quorumquake.workloads."
 _FIXES_LENGTH: Final = frozenset(("time-limit", "target", "epoch-size"))
 
 
@@ -32,7 +40,6 @@ class AskedRun(NamedTuple):
         given_to_workload: the names of the workload's options that the user has set.
         has_auto_rate: whether the harness must choose the rate; ``options.rate`` is then 0.
         accepted: the entries in the file of ``--known``.
-        client_reason: why the default client library is tikv-client; empty if it is not.
     """
 
     options: RunOptions
@@ -40,7 +47,6 @@ class AskedRun(NamedTuple):
     given_to_workload: frozenset[str]
     has_auto_rate: bool
     accepted: tuple[KnownAnomaly, ...]
-    client_reason: str
 
     @property
     def may_extend(self) -> bool:
@@ -64,11 +70,10 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
     fields = fields_of_run(typed, file)
     cluster = parse_cluster(fields["cluster"])
     nemeses = _nemesis_names(fields, cluster)
-    library = _client_library(fields, cluster)
     has_auto_rate = fields["rate"] == AUTO
     resolved = {
         "nemesis": nemeses,
-        "client": library.name,
+        "client": _client_library(fields, cluster),
         "rate": 0 if has_auto_rate else fields["rate"],
         "workload_options": workload_options(workload, fields["workload_options"]),
     }
@@ -82,8 +87,20 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
         given_to_workload=frozenset(fields["workload_options"]),
         has_auto_rate=has_auto_rate,
         accepted=read_known(Path(fields["known"])) if fields["known"] else (),
-        client_reason=library.reason,
     )
+
+
+def can_mix_commits(options: RunOptions) -> bool:
+    """Return whether a run can mix the ways to commit without meeting a known bug of its client library.
+
+    A user's workload may insert a key and delete it in one transaction. With async commit, client-go can then report a
+    failure for a transaction that commits (tidb#69832). A drill compares times, so it keeps one way.
+    """
+    in_docker = options.cluster_choice.kind == "docker" and options.uses_library
+    if not in_docker or options.used_library != CLIENT_GO or options.drill:
+        return False
+    workload = workload_class(options.workload)
+    return workload.__module__.startswith(_OUR_WORKLOADS) and traits_of(workload).has_transactions
 
 
 def _nemesis_names(fields: Mapping[str, Any], cluster: ClusterChoice) -> tuple[str, ...]:
@@ -101,12 +118,12 @@ def _nemesis_names(fields: Mapping[str, Any], cluster: ClusterChoice) -> tuple[s
     return (ALL,) if cluster.owned else ()
 
 
-def _client_library(fields: Mapping[str, Any], cluster: ClusterChoice) -> LibraryChoice:
-    """Return the library that ``--client`` names, or the default for this cluster and machine."""
+def _client_library(fields: Mapping[str, Any], cluster: ClusterChoice) -> str:
+    """Return the library that ``--client`` names, or the default for this cluster."""
     if fields["client"] is not None:
-        return LibraryChoice(fields["client"])
+        return fields["client"]
     if fields["driver"] or fields["client_source"]:
-        return LibraryChoice("")
+        return ""
     if cluster.in_kubernetes:
-        return LibraryChoice(CLIENT_GO)  # the image has it
-    return LibraryChoice(RUN["client"].off) if fields["target"] else choose_library()
+        return CLIENT_GO  # the image has it
+    return RUN["client"].off if fields["target"] else default_library()

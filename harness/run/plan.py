@@ -28,7 +28,7 @@ from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.command_options import ONLY_IN_LAB
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.option_types import AUTO
+from quorumquake.harness.config.option_types import AUTO, MIXED
 from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
@@ -39,7 +39,7 @@ from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.asked import read_asked_run
+from quorumquake.harness.run.asked import can_mix_commits, read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import make_cluster, missing_capability
@@ -87,6 +87,11 @@ class Plan(msgspec.Struct):
     why_keep_no_data: Callable[[Results], str] | None = None
     notes: tuple[str, ...] = ()
     needs_report: Callable[[Results, History], bool] | None = None
+
+    @property
+    def skipped_faults(self) -> Mapping[str, str]:
+        """The faults that the run would draw, but that its real cluster lacks, each with the reason."""
+        return self.selection.skipped if not self.spec.simulated and self.spec.faults is None else {}
 
 
 def plan_run(spec: RunSpec) -> Plan:
@@ -180,13 +185,14 @@ def used_client(spec: RunSpec) -> str:
     """Return a phrase that names the client library or the server, such as `` with client-go 2.0.8``; or empty."""
     if not spec.uses_library:
         return system_of(spec).describe(spec)
-    reason = f" ({spec.client_reason})" if spec.client_reason else ""
-    return f" with {describe_library(spec.used_library)}{reason}"
+    return f" with {describe_library(spec.used_library)}"
 
 
 def unused_modes(spec: RunSpec) -> str:
     """Return a hint that names the ways to commit and read that a run on TiKV did not use; empty if none is due."""
-    if not spec.uses_library or spec.operations is not None or features_of(spec).settings.counts_modes:
+    if not spec.uses_library or spec.operations is not None:
+        return ""
+    if features_of(spec).settings.counts_modes and not spec.added_commits:  # its results say what it has missed
         return ""
     modes = Modes.of(spec)
     asked: dict[str, int] = dict.fromkeys((*modes.commit, *modes.read_from), 1)
@@ -201,7 +207,7 @@ def unused_modes(spec: RunSpec) -> str:
 
 
 def make_spec(workload: str, workload_options: Mapping[str, Any] | None = None, **options: Any) -> RunSpec:
-    """Make the spec of a run. Options have the same defaults as on the command line.
+    """Make the spec of a run. Options have the defaults of the command line, but ``commit`` is never mixed unasked.
 
     Args:
         workload: the name of the workload.
@@ -230,6 +236,7 @@ def spec_of(
     file: Mapping[str, Any],
     *,
     may_choose_rate: bool = False,
+    may_mix_commits: bool = False,
     nemesis_is_default: bool = False,
 ) -> RunSpec:
     """Make the spec of a run from its options, and from what its cluster can do.
@@ -239,6 +246,7 @@ def spec_of(
         typed: the options of the command line.
         file: the options of the TOML file, which count where ``typed`` has none.
         may_choose_rate: whether ``--rate auto`` can be a default. Gates, scenarios and programs keep a fixed load.
+        may_mix_commits: whether ``--commit mixed`` can be a default. Only ``run WORKLOAD`` and gates have it.
         nemesis_is_default: the caller has set the option ``nemesis``, not the user, so features may still add faults.
 
     Raises:
@@ -253,6 +261,8 @@ def spec_of(
     asked = read_asked_run(workload, typed, defaults | file)
 
     options = asked.options
+    if added_commits := may_mix_commits and "commit" not in asked.given and can_mix_commits(options):
+        options = dataclasses.replace(options, commit=MIXED)
     added_nemeses: tuple[str, ...] = ()
     is_default = nemesis_is_default or "nemesis" not in asked.given
     if DEEP in options.nemesis or (ALL in options.nemesis and is_default):
@@ -270,9 +280,10 @@ def spec_of(
         **vars(options) | faults._asdict() | load._asdict() | length,
         extends=asked.may_extend,
         accepted=asked.accepted,
-        client_reason=asked.client_reason,
         has_auto_rate=asked.has_auto_rate,
+        may_lower_payments=bool(options.drill) and not {**file, **typed}.get("payments"),
         named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
+        added_commits=added_commits,
     )
 
 

@@ -121,11 +121,12 @@ def _add_remarks(page: Page, outcomes: Sequence[RunOutcome]) -> None:
 
 def findings_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
     """Return each distinct finding of these runs, with the number of runs that had it."""
-    groups: dict[tuple[str, ...], list[tuple[Finding, ExitCode]]] = {}
+    groups: dict[tuple[str, ...], list[ListedFinding]] = {}
     for outcome in outcomes:
         for finding in outcome.findings:
-            groups.setdefault(finding.key, []).append((finding, outcome.code))
-    return [ListedFinding(*group[0], f"in {count(len(group), 'run')}") for group in groups.values()]
+            listed_ = ListedFinding(finding, outcome.code, "", is_planted=bool(outcome.planted))
+            groups.setdefault(finding.key, []).append(listed_)
+    return [group[0]._replace(where=f"in {count(len(group), 'run')}") for group in groups.values()]
 
 
 def reported_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:

@@ -22,10 +22,11 @@ from quorumquake.reports.campaigns.trial import verdict_counts
 from quorumquake.reports.explore.changed_lines_views import add_changed_lines, changed_facts
 from quorumquake.reports.explore.new_states import trend, workload_shares
 from quorumquake.reports.explore.page import SearchOverview
-from quorumquake.reports.explore.rounds import RoundsFinding, RoundsSummary, SharedTrait
+from quorumquake.reports.explore.rounds import NOT_MEASURED, RoundsFinding, RoundsSummary, SharedTrait
 from quorumquake.reports.terminal.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, fault_totals, some_of
 from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.words.known_matches import KnownEntry
+from quorumquake.reports.words.run_facts import planted_words
 
 
 def round_numbers(numbers: list[int]) -> str:
@@ -39,11 +40,14 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     verdicts = verdict_counts(
         summary.verdicts, [finding.name for finding in ranked if finding.code == ExitCode.ANOMALY]
     )
-    headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
+    where = f"in Docker{planted_words([summary.planted])}"
+    headline = f"{count(summary.rounds, 'round')} {where}: {verdicts}" if summary.rounds else "No round has ended"
     if summary.rounds and summary.blind and summary.exit_code == ExitCode.UNKNOWN:
         headline += ", but the search is unknown"
+    caveats = [NOT_MEASURED] if summary.changed_lines and summary.changed_lines.is_unmeasured else []
+    headline = "; ".join([headline, *caveats])
     headline += losses_words(sum(bool(round_.permitted_loss) for round_ in summary.progress))
-    findings = [finding.listed() for finding in summary.findings] + [
+    findings = [finding.listed(is_planted=bool(summary.planted)) for finding in summary.findings] + [
         _accepted(entry) for entry in summary.known if entry.covers
     ]
     findings += [
@@ -69,6 +73,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     untested = [_untried(summary), ", ".join(summary.untested), triggers and f"because of known bugs: {triggers}"]
     if any(untested):
         facts["untested"] = "; ".join(filter(None, untested))
+    facts |= _of_time_limit(summary)
     known = [_totals(entry) for entry in summary.known]
     notes = [*_known_notes(summary), *(("shared", _shared_words(finding)) for finding in ranked if finding.shared)]
     return SearchOverview(
@@ -82,6 +87,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         summary.progress,
         notes,
         summary.changed_lines,
+        caveats,
     )
 
 
@@ -89,6 +95,12 @@ def _of_pull_request(summary: RoundsSummary) -> dict[str, str]:
     aimed = ", ".join(f"{count(rounds, 'round')} at {name}" for name, rounds in summary.aimed.items())
     against = summary.against and f"{summary.against}, in {count(summary.lockstep_rounds, 'round')} of single requests"
     return {name: text for name, text in {"against": against, "aimed": aimed}.items() if text}
+
+
+def _of_time_limit(summary: RoundsSummary) -> dict[str, str]:
+    advice = "" if summary.rounds else "; raise --time-limit"
+    cut_off = summary.cut_off and f"{round_numbers(summary.cut_off)}, by the time limit; not counted{advice}"
+    return {name: text for name, text in {"cut off": cut_off, "late": summary.overrun}.items() if text}
 
 
 def _new_first(summary: RoundsSummary) -> list[RoundsFinding]:
@@ -145,6 +157,8 @@ def _in_short(summary: RoundsSummary) -> str:
     add_leading_finding(screen, overview.findings, summary.exit_code)
     add_finding_notices(screen, overview.findings)
     add_known_notices(screen, summary.known, "round")
+    for name, text in _of_time_limit(summary).items():
+        screen.notice(name, text, least=2 if name == "late" else 1)
     screen.fact("cluster", summary.tested, 1)
     if summary.testing_s:
         workloads = [name for name, _ in Counter(round_.workload for round_ in summary.progress).most_common()]

@@ -4,7 +4,6 @@ import contextlib
 import functools
 import math
 import secrets
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -23,7 +22,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import SIM
-from quorumquake.harness.config.options import RUN, RunSpec
+from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunSpec
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -52,9 +51,11 @@ from quorumquake.harness.explore.rounds.source import Rounds
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.explore.rounds.survey import EngineSurvey, preview_engine, survey_engine
 from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.explore.rounds.time_limit import TimeLimit
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
+from quorumquake.harness.stored.own_code import WORKLOAD, code_in
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.explore.page import write_search_page
 from quorumquake.reports.explore.rounds import RoundsSummary
@@ -79,7 +80,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
     """
     options = ExploreOptions(**fields_of(EXPLORE, typed))
     limits = limits_of(options)
-    deadline = time.monotonic() + limits.time_s
+    time_limit = TimeLimit(limits.time_s)
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
     typed = with_topology_read(typed)
@@ -117,15 +118,20 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             sample.accepted,
             corpus,
             version=common.version,
-            deadline=deadline,
+            limit=time_limit,
             jobs=len(jobs),
         )
         stops = _search(open_rounds, jobs, limits)
         code = worst_code([*stops, code_of_search(tally)])
         is_stopped = ExitCode.INTERRUPTED in stops
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
-        tested = _tested_words(spec, common.version)
-        return _present(msgspec.structs.replace(summary, tested=tested), options, junit_file)
+        summary = msgspec.structs.replace(
+            summary,
+            tested=_tested_words(spec, common.version),
+            cut_off=time_limit.cut_off,
+            overrun=time_limit.overrun(),
+        )
+        return _present(summary, options, junit_file)
 
 
 def _search(open_rounds: Callable[[], Rounds], jobs: Sequence[Worker], limits: Limits) -> list[ExitCode]:
@@ -162,6 +168,9 @@ def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any
     tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
     for round_ in tally.rounds:
         sort_of(round_.recipe)  # refuses the search of a newer version now, and not after its last round
+        drawn = {**round_.recipe.options, WORKLOAD: round_.recipe.workload}  # later rounds are variants of these
+        if code_in(drawn).items() - tally.code_named().items() or RUNNING_CODE.keys() & drawn.keys():
+            raise UsageError(f"the search in {folder} is damaged: round {round_.number} names code of its own")
     return tally
 
 
@@ -185,7 +194,8 @@ def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path |
         summary, lcov=written_lcov(summary), report=write_search_page(rounds_overview(summary))
     )
     show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
-    return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code, summary.tested)
+    overview = rounds_overview(summary)
+    return write_for_ci(overview.outcomes(), junit_file, summary.exit_code, summary.tested, headline=overview.headline)
 
 
 def limits_of(options: ExploreOptions) -> Limits:
