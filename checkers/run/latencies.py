@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 import numpy as np
 
+from quorumquake.checkers.outages.writes import lacked_service
 from quorumquake.checkers.run.planned_starts import Load, ends_of
-from quorumquake.checkers.run.write_outages import lacked_service
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.figure import Figure, percentile
 from quorumquake.harness.core.time import SECOND
