@@ -15,7 +15,7 @@ COMMANDS_BY_TASK: Final = {
     "Test TiKV": ("run", "lab", "explore", "past-bugs", "fuzz", "guarantees"),
     "Judge a release": ("gate", "drill", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink", "bug-report"),
-    "Prepare": ("doctor", "build-client", "list", "new", "cluster", "hosts", "test-driver"),
+    "Prepare": ("doctor", "build-client", "list", "new", "cluster", "hosts", "keys", "test-driver"),
     "Search the simulation": ("selftest", "soak"),
     "Other systems": ("isolation", "convert"),
 }

@@ -27,7 +27,7 @@ from quorumquake.harness.cli.click_options import (
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
 from quorumquake.harness.cli.lab_parser import lab
-from quorumquake.harness.cli.setup_parser import build_client, doctor, hosts, new
+from quorumquake.harness.cli.setup_parser import build_client, doctor, hosts, keys, new
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
     BINARIES,
@@ -546,7 +546,7 @@ def list_(**options: Any) -> ExitCode:
     return load("cli.commands").list_(**options)
 
 
-for command in (lab, new, doctor, build_client, hosts, cluster):
+for command in (lab, new, doctor, build_client, hosts, keys, cluster):
     cli.add_command(command)
 
 

@@ -29,6 +29,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 _DOCTOR_CLUSTER: Final = {
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
 }
+_RAW_KEYS: Final = {"raw-cluster": replace(RUN["raw-cluster"], help="The cluster is for raw keys, so look at those.")}
 
 
 @click.group(cls=CommandGroup)
@@ -126,6 +127,20 @@ def hosts(url: str, typed: dict[str, Any], config: Path | None, **options: Any) 
         found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_config(config))
         url, typed = found.get("cluster", ""), {name: found[name] for name in CERTIFICATES if name in found}
     return load("cli.hosts_commands").draft(url, typed=typed, **options)
+
+
+@click.command(cls=Command)
+@takes(_DOCTOR_CLUSTER, ACCESS, _RAW_KEYS, OUTPUT)
+@click.option("--delete", is_flag=True, help="Delete the keys of the runs that have ended.")
+@click.option("--abandoned", is_flag=True, help="With --delete: also those of runs that never reported their end.")
+@CONFIG
+def keys(typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode:
+    """List or delete the keys that runs left on your cluster.
+
+    It touches only keys that look like ours, and never those of a run that is going.
+    """
+    typed = with_shared(typed, read_config(config), _DOCTOR_CLUSTER | ACCESS | _RAW_KEYS)
+    return load("cli.key_commands").keys(typed, **options)
 
 
 def _with_own_cluster(typed: dict[str, Any], file: dict[str, Any]) -> dict[str, Any]:

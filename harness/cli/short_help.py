@@ -196,6 +196,10 @@ SHORT_HELP: Final = {
         ("hosts pd://HOST:2379 --ssh tidb > hosts.toml", "hosts pd://HOST:2379 --compose shop > hosts.toml"),
         ("--ssh", "--compose", "--cacert", "--cert", "--key"),
     ),
+    "keys": ShortHelp(
+        ("keys --cluster pd://HOST:2379", "keys --cluster pd://HOST:2379 --delete"),
+        ("--cluster", "--delete", "--abandoned", "--keyspace", "--raw-cluster"),
+    ),
     "test-driver": ShortHelp(
         ('test-driver --driver "python my_driver.py"', "test-driver --client client-rust --version v8.5.8"),
         ("--driver", "--client", "--cluster", "--version", "--without"),

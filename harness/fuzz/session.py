@@ -48,6 +48,7 @@ from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.records.crowding import Sample, crowding_during, crowding_in, watching_machine
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.run.marks import marking_keys
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.fuzz.crash import Crash
@@ -155,10 +156,14 @@ class FuzzSession:
                 self._search.began = time.monotonic() - self._earlier.took_s
                 if program is None:
                     self._save()  # other commands open the folder by its tally, also after a kill in the first batch
+                marks = contextlib.AsyncExitStack()
                 try:
+                    prefix, warn = self._prefix.encode(), self._result.warnings.append
+                    await marks.enter_async_context(marking_keys(self._spec, self.cluster, prefix, warn))
                     await asyncio.to_thread(self._work, program)
                 finally:
                     await self._watched.end_programs()
+                    await marks.aclose()
                     if self._spec.docker is None:
                         self._result.warnings += await resolve_left_locks(self.cluster, self._access, self._prefix)
                     await self._watched.save_logs(unused_folder(self._folder, LOGS))

@@ -32,6 +32,7 @@ from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
 from quorumquake.harness.history.run_folder import Journal, RunFolder
+from quorumquake.harness.run.marks import marking_keys
 from quorumquake.harness.run.phases import all_phases
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Scenario, write_scenario
@@ -43,7 +44,7 @@ from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from quorumquake.nemesis.client import NemesisClient
-from quorumquake.workloads.parts.registry import traits_of
+from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 DEADLINE_NS: Final = 10 * SECOND  # for each operation on a simulated cluster
 REAL_DEADLINE_NS: Final = 20 * SECOND  # on others, where waiting for a lock takes up to 13 s
@@ -83,6 +84,7 @@ class LiveRun:
         features = features_of(spec)
         self._wrappers = features.having(Feature.wrap_store)
         self._pool = None
+        self._marks = contextlib.AsyncExitStack()
         if cluster.pd_addresses or facilities_of(cluster).recipe:  # a client can hang, crash or be killed
             assert folder is not None
             self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
@@ -159,6 +161,7 @@ class LiveRun:
                     await asyncio.wait_for(self._run.nemesis.close(), HEAL_S if is_hurried else None)
             if self._pool is not None:
                 await self._pool.close()
+                await self._marks.aclose()
             if self._folder is not None:
                 with contextlib.suppress(OSError):  # a full disk must not keep the cluster running
                     await self._cluster.save_logs(self._folder.logs)
@@ -257,6 +260,8 @@ class LiveRun:
             if self._hosts is not None:  # the first change of a cluster that is not ours
                 await self._hosts.occupy(splits, step)
         step("writing the initial values")
+        marking = marking_keys(self._spec, self._cluster, prefix_of(self._workload), self._run.warn)
+        await self._marks.enter_async_context(marking)
         await pool.call("setup")
 
     def _access(self) -> Access:

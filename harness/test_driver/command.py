@@ -20,6 +20,7 @@ from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.config.options import ACCESS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.run.marks import marking_keys
 from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.harness.system.aio import run_in_real_time
 from quorumquake.harness.system.signals import StopRequest
@@ -91,7 +92,7 @@ class _TestsOnCluster:
 
     def __init__(self, suite: ContractSuite, spec: RunSpec) -> None:
         self.cluster = make_cluster(spec)
-        self._suite = suite
+        self._suite, self._spec = suite, spec
         self._access = Access.of(spec)
         self._reference: GoStores | None = None
 
@@ -116,7 +117,11 @@ class _TestsOnCluster:
     async def _run_tests(self, tests: Sequence[ContractTest], **settings: Any) -> None:
         settings["pd"] = list(self.cluster.pd_addresses)
         settings |= {name: getattr(self._access, name) for name in ACCESS}
-        await self._suite.run(tests, settings, self._serves)
+        # The marks need client-go, and lie among keys of the same kind.
+        will_write = self._reference and any(test.name not in self._suite.excluded for test in tests)
+        prefix = self._suite.result.prefix.encode() if will_write else b""
+        async with marking_keys(self._spec, self.cluster, prefix, say, raw=settings.get("raw", False)):
+            await self._suite.run(tests, settings, self._serves)
 
     def _note_unused_access(self) -> None:
         result = self._suite.result
