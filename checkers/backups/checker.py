@@ -27,15 +27,16 @@ class BackupChecker:
 
     name = NAME
 
-    def __init__(self, entries: Entries[backups.Entry], *, is_bank: bool = False) -> None:
+    def __init__(self, entries: Entries[backups.Entry], *, is_bank: bool = False, has_log: bool = True) -> None:
         self._entries = entries
         self._is_bank = is_bank
+        self._has_log = has_log
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Return the verdict. It is unknown if the record is damaged, because a lost line can look like an anomaly."""
         del history, context
         try:
-            return judge(list(self._entries), is_bank=self._is_bank)
+            return judge(list(self._entries), is_bank=self._is_bank, has_log=self._has_log)
         except UnusableRecord as error:
             return Verdict(NAME, "unknown", note=str(error))
         except ValueError as error:  # from the text of a value
@@ -46,7 +47,7 @@ def _all[T](kind: type[T], entries: Iterable[object]) -> list[T]:
     return [entry for entry in entries if isinstance(entry, kind)]
 
 
-def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict:
+def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False, has_log: bool = True) -> Verdict:
     """Return the verdict on a record."""
     stuck = next((printable(entry.sentence, 500) for entry in _all(Stuck, entries)), "")
     if not (began := _all(Began, entries)):
@@ -63,22 +64,26 @@ def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict
         copies.check_restore(restored, log.missing)
     for read in _all(backups.Found, entries):
         copies.check_ingests(_all(backups.Ingested, entries), read)
-    doubt = stuck or _why_incomplete(entries, versions, log, copies)
-    details = _details(entries, versions, log, copies, is_bank=is_bank)
+    doubt = stuck or _why_incomplete(entries, versions, log if has_log else None, copies)
+    details = _details(entries, versions, log, copies, is_bank=is_bank) | ({} if has_log else {"lags_ns": []})
     if not doubt and not found.counts:
         details[MEASURED] = _summary(details)
-    has_too_little = copies.unjudged or all(write.commit_ts > log.checkpoint for write in versions.writes)
+    has_too_little = copies.unjudged or all(has_log and write.commit_ts > log.checkpoint for write in versions.writes)
     shortfall = bool(has_too_little and not stuck and _all(Complete, entries))
     return found.verdict(NAME, doubt, details=details, shortfall=shortfall)
 
 
-def _why_incomplete(entries: Sequence[backups.Entry], versions: Versions, log: LogCheck, copies: CopyCheck) -> str:
+def _why_incomplete(
+    entries: Sequence[backups.Entry], versions: Versions, log: LogCheck | None, copies: CopyCheck
+) -> str:
     if not _all(Complete, entries) or not copies.judged["restore"]:
         return "the record of the backups ends before its last restore"
     if copies.unjudged:
         return f"{count(copies.unjudged, 'backup or restore', 'backups or restores')} depended on an unknown commit"
     if not versions.writes:
         return "no transaction committed, so the backups had nothing to save"
+    if log is None:
+        return ""
     due = sum(write.commit_ts <= log.checkpoint for write in versions.writes)
     return "" if 0 < due <= log.judged else "the checkpoints of the log backup did not cover all commits"
 
@@ -122,4 +127,5 @@ def restore_text(restore: dict[str, int]) -> str:
 
 
 def _summary(details: dict[str, Any]) -> str:
-    return f"the log backup has {count(details['judged_writes'], 'write')}; {restore_text(details['restores'][-1])}"
+    of_log = f"the log backup has {count(details['judged_writes'], 'write')}; " if details["checkpoints"] else ""
+    return of_log + restore_text(details["restores"][-1])

@@ -4,10 +4,15 @@ from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
 from quorumquake.cluster.api.faults import Evidence
+from quorumquake.harness.core.errors import EnvironmentFailure
 
 DISTURB_STORAGE: Final = "disturb_storage"  # the capability
 FLUSH_MS: Final = 10_000  # between two flushes of the log backup; TiKV refuses less
 RESOLVE_MS: Final = 1_000  # between two advances of the timestamps that a flush announces
+
+
+class NoSharedFolder(EnvironmentFailure):
+    """The stores cannot get a folder for backups on this machine."""
 
 
 class BackupFolder(NamedTuple):

@@ -55,14 +55,14 @@ class Coordinator:
             return None
         return Recording(self._record, _NO_READS, self._commits.lowest(self._held))
 
-    async def begin(self) -> None:
-        """Record the first snapshot, and start the task from it."""
+    async def begin(self, *, has_log: bool = True) -> None:
+        """Record the first snapshot. With ``has_log``, start the task of the log backup from it."""
         try:
-            await self._begin()
+            await self._begin(has_log=has_log)
         except Exception as error:  # noqa: BLE001 (the run goes on without backups)
             self.close(_sentence_of(error))
 
-    async def _begin(self) -> None:
+    async def _begin(self, *, has_log: bool) -> None:
         connection = self._connection
         for border in (AFTER_TAG, RESTORED):  # so that no ingest hits a region of the task or of the change feed
             await attempt(self._faults.split_region(border))
@@ -70,9 +70,10 @@ class Coordinator:
         snapshot = await _insist(partial(connection.call, "snapshot", WORK_S, ts=ts), "read its first snapshot")
         values = self._record.digests(digest for view in snapshot.views for digest in view.values)
         self._record.add(Began(ts, values, self._record.prefix.decode("latin-1")))
-        await _insist(partial(connection.call, "start", ts=ts), "start the log backup")
-        self._log = LogTask(connection, ts, self._streams("tasks"))
-        self._restores = Restores(connection, self._log, self._streams("restores"), keeps_first=self._upgrades)
+        if has_log:
+            await _insist(partial(connection.call, "start", ts=ts), "start the log backup")
+        self._log = LogTask(connection, ts, self._streams("tasks")) if has_log else None
+        self._restores = Restores(connection, self._log, ts, self._streams("restores"), keeps_first=self._upgrades)
         self._ingests = Ingests(connection, self._streams("ingests"))
         self._held = ts - 1
 
@@ -85,10 +86,12 @@ class Coordinator:
             return
         try:
             async with asyncio.TaskGroup() as group:
-                duties = [group.create_task(duty) for duty in (*self._log.duties(), self._tick(), self._hold())]
+                of_log = self._log.duties() if self._log else ()
+                duties = [group.create_task(duty) for duty in (*of_log, self._tick(), self._hold())]
                 work = [self._restores.run(), self._ingests.run()]
                 if has_churn:
-                    work += [self._ingests.change_regions(self._faults), self._log.replace_now_and_then()]
+                    work.append(self._ingests.change_regions(self._faults))
+                    work += [self._log.replace_now_and_then()] if self._log else []
                 await asyncio.wait([group.create_task(job) for job in work])
                 await self._may_finish.wait()
                 await self._restore_all(bound_ms)
@@ -129,7 +132,8 @@ class Coordinator:
                 await asyncio.sleep(_HOLD_S)  # most of the commits that are open now end meanwhile
                 await self._commits.settle(ts)
             with contextlib.suppress(CallFailed):
-                ts = self._commits.lowest(min(self._log.published, self._restores.last_ts))
+                last_ts = self._restores.last_ts
+                ts = self._commits.lowest(min(self._log.published, last_ts) if self._log else last_ts)
                 self._held = (await self._connection.call("hold", ts=ts - 1)).ts
             await asyncio.sleep(_TICK_S)
 
@@ -141,11 +145,7 @@ class Coordinator:
         restores = self._restores
         if not restores.has_backup:
             await _insist(partial(restores.back_up, is_increment=False), "take a backup after the faults")
-        ts = await _insist(self._connection.timestamp, "get its last timestamp")
-        try:
-            await self._log.wait_for(ts, bound_ms)
-        except CallFailed as error:
-            raise _GaveUp(f"the log backup did not reach the last commit: {error}") from None
+        ts = await self._save_last_commits(bound_ms)
         await _insist(partial(self._commits.settle, ts), "settle the open commits")
         await _insist(partial(restores.restore, ts), "restore the backups after the faults")
         await _insist(partial(restores.read_restored, WORK_S), "read each restored replica")
@@ -155,6 +155,18 @@ class Coordinator:
         await _insist(self._ingests.ingest, "ingest a file after the faults")
         await _insist(self._ingests.read, "read each replica of the ingested keys")
         self._record.add(Complete())
+
+    async def _save_last_commits(self, bound_ms: int) -> int:
+        """Wait for the log, or take an increment if there is none. Return the timestamp that they reach."""
+        if self._log is None:
+            await _insist(partial(self._restores.back_up, is_increment=True), "save the last commits")
+            return self._restores.last_ts
+        ts = await _insist(self._connection.timestamp, "get its last timestamp")
+        try:
+            await self._log.wait_for(ts, bound_ms)
+        except CallFailed as error:
+            raise _GaveUp(f"the log backup did not reach the last commit: {error}") from None
+        return ts
 
 
 async def _insist[T](step: Callable[[], Awaitable[T]], purpose: str) -> T:

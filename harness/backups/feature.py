@@ -49,7 +49,7 @@ class Backups(RecordsCommits):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.backups
+        return spec.backups or spec.no_log_backup
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
@@ -66,6 +66,8 @@ class Backups(RecordsCommits):
     def refuse(self, workload: Workload) -> None:
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
 
+        if not self.spec.backups:
+            raise UsageError("--no-log-backup needs --backups")
         super().refuse(workload)
         if self.spec.docker is None:
             raise UsageError("--backups needs --cluster docker, which creates the stores for this run")
@@ -97,7 +99,7 @@ class Backups(RecordsCommits):
                     self._connection, commits, streams, run.cluster.faults, upgrades=facilities.upgrades is not None
                 )
                 try:
-                    await self._coordinator.begin()
+                    await self._coordinator.begin(has_log=not self.spec.no_log_backup)
                     yield
                 finally:
                     self._coordinator.close()
@@ -122,7 +124,8 @@ class Backups(RecordsCommits):
     # The check and the report.
 
     def judges(self, case: CheckCase) -> list[Checker]:
-        return [BackupChecker(BACKUPS.read(case.folder), is_bank=traits_of(case.workload).kind is BANK)]
+        is_bank = traits_of(case.workload).kind is BANK
+        return [BackupChecker(BACKUPS.read(case.folder), is_bank=is_bank, has_log=not self.spec.no_log_backup)]
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

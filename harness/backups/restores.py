@@ -29,7 +29,9 @@ class Restores:
         last_ts: the timestamp of the last backup. The next increment and the restore need the versions from there on.
     """
 
-    def __init__(self, connection: Connection, log: LogTask, draw: Stream, *, keeps_first: bool = False) -> None:
+    def __init__(
+        self, connection: Connection, log: LogTask | None, began_ts: int, draw: Stream, *, keeps_first: bool = False
+    ) -> None:
         self._connection = connection
         self._log = log
         self._draw = draw
@@ -37,7 +39,7 @@ class Restores:
         self._unread: list[tuple[bytes, int, int]] = []  # the tag and the two timestamps of each restore
         self._keeps_first = keeps_first
         self._chain = 0  # the number of backups in the chain: the last full backup and its increments
-        self.last_ts = log.checkpoint
+        self.last_ts = began_ts
 
     @property
     def has_backup(self) -> bool:
@@ -53,11 +55,12 @@ class Restores:
                     return
                 await self._try_backup(is_increment=self.has_backup and (number > 0 or self._keeps_first))
             for _ in range(_LOG_WAIT_S):
-                if self._log.checkpoint <= self.last_ts and not await connection.goes_on(1.0):
+                if self._log and self._log.checkpoint <= self.last_ts and not await connection.goes_on(1.0):
                     return
             if self.has_backup:
                 with self._may_fail("restore"):
-                    await self.restore(self._draw.between(self.last_ts, max(self.last_ts, self._log.checkpoint)))
+                    latest = max(self.last_ts, self._log.checkpoint if self._log else 0)
+                    await self.restore(self._draw.between(self.last_ts, latest))
                 with contextlib.suppress(CallFailed):  # a replica is away; the end of the run reads what is left
                     await self.read_restored(CALL_S)
 

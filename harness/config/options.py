@@ -292,6 +292,9 @@ class RunOptions:
         needs=DOCKER,
         off=False,
     )
+    no_log_backup: bool = check_option(
+        False, FLAG, "With --backups: restore only full and incremental backups.", needs=DOCKER, off=False
+    )
     probes: bool = check_option(
         False, FLAG, "Probe each region beside the workload, and report one that stops serving.", off=False
     )

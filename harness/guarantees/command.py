@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.api.backups import NoSharedFolder
 from quorumquake.harness.campaigns.batch import announce_notes, cluster_words, run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.given_options import cluster_in
@@ -217,7 +218,10 @@ def _why_unsupported(specs: Sequence[RunSpec]) -> str:
             features_of(spec).refuse(make_workload(spec.workload, spec.workload_options, "check"))
     except UsageError as error:
         return f"{error}."
-    reasons = (why_unsupported(workload_class(spec.workload), make_cluster(spec)) for spec in specs)
+    try:
+        reasons = [why_unsupported(workload_class(spec.workload), make_cluster(spec)) for spec in specs]
+    except NoSharedFolder as error:
+        return f"{error}."
     return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
 
 

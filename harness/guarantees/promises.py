@@ -144,11 +144,19 @@ GUARANTEES: Final = (
         stores=4,
     ),
     Guarantee(
-        "backups",
-        "A backup can be restored.",
-        "Clients back all accounts up at one timestamp, and restore them below another prefix, during transfers.",
-        "The total or the hash of a restored copy differs.",
+        "snapshot-copies",
+        "A snapshot can be copied.",
+        "Clients read all accounts at one timestamp, and write them below another prefix, during transfers.",
+        "The total or the hash of a copy differs.",
         (("backup", {}),),
+    ),
+    Guarantee(
+        "backups",
+        "TiKV's full and incremental backups can be restored.",
+        "TiKV backs all accounts up during transfers, and restores them into another range. No log backup runs.",
+        "A backup, or a replica of the restored range, differs from the commits.",
+        (("bank", {}),),
+        options={"backups": True, "no_log_backup": True},  # the log has known bugs, which say nothing about this
     ),
     Guarantee(
         "change-feed",

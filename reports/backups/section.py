@@ -60,6 +60,10 @@ def _summary(details: Mapping[str, Any]) -> str:
         f"{count(details['checkpoints'], 'announcement')} of the log backup covered {details['judged_writes']:,} of "
         f"{count(details['writes'], 'committed write')}."
     )
+    if not details["checkpoints"]:
+        summary = (
+            f"No log backup has announced a checkpoint. The clients committed {count(details['writes'], 'write')}."
+        )
     if missing := details["missing_writes"]:
         summary += f" The files lacked {missing:,} at that moment; later flushes stored {details['stored_later']:,}."
     if requests := sum(details["ingests"].values()):

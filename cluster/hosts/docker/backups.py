@@ -14,7 +14,7 @@ from typing import Final
 from docker.types import Mount
 
 from quorumquake.cluster.api import Capability, Evidence
-from quorumquake.cluster.api.backups import DISTURB_STORAGE, BackupFolder
+from quorumquake.cluster.api.backups import DISTURB_STORAGE, BackupFolder, NoSharedFolder
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.slow_opens import SlowOpens
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -44,7 +44,7 @@ class SharedBackupFolder:
     def enable(self, *, shares_machine: bool) -> None:
         """Give the folder to all stores that are created from now on. Raises EnvironmentFailure."""
         if not shares_machine or os.geteuid() != 0:
-            raise EnvironmentFailure("--backups needs root, and a Docker engine that shares this machine")
+            raise NoSharedFolder("--backups needs root, and a Docker engine that shares this machine")
         self._is_enabled = True
 
     @property

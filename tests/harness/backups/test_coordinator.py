@@ -82,12 +82,12 @@ class Model:
         return self.coordinator.recording().garbage_limit
 
 
-def carry_out(during, has_churn=False, **options):
+def carry_out(during, has_churn=False, has_log=True, **options):
     """Run the coordinator beside a main phase, and return its record."""
 
     async def main():
         model = Model(**options)
-        await model.coordinator.begin()
+        await model.coordinator.begin(has_log=has_log)
         task = asyncio.create_task(model.coordinator.run(BOUND_MS, has_churn=has_churn))
         await asyncio.sleep(20)
         await during(model)
@@ -159,6 +159,25 @@ def test_under_churn_each_new_task_continues_at_the_published_checkpoint(has_chu
     assert all((calls[at - 1][0], calls[at + 1]) == ("announce", ("start", calls[at - 1][1])) for at in removals)
     assert len(judge(record).details["removals_ns"]) == len(removals)
     assert isinstance(record[-1], Complete)
+
+
+def test_without_the_log_no_task_starts_and_the_last_restore_has_all_commits():
+    models = []
+
+    async def during(model):
+        await asyncio.sleep(100)
+        assert model.limit() > model.now() - 60_000
+        models.append((model, model.now()))
+
+    record = carry_out(during, has_churn=True, has_log=False)
+    [(model, ended)] = models
+    restores = [entry for entry in record if isinstance(entry, backups.Restored)]
+    assert (model.calls, len(restores) > 2, restores[-1].ts >= ended) == ([], True, True)
+    assert all(restore.since == restore.ts for restore in restores)
+    record.insert(1, Attempt(2000, {"a": "1"}))
+    record.insert(2, Outcome(2000, 2001))
+    verdict = judge(record, has_log=False)
+    assert (verdict.valid, verdict.details["lags_ns"], judge(record).valid) == (True, [], "unknown")
 
 
 @pytest.mark.parametrize("failing", ["remove", "start"])

@@ -92,7 +92,8 @@ def planned(tmp_path, monkeypatch, capsys):
             on_end(name, RunOutcome(ExitCode.UNKNOWN, "", "Unknown", f"{name} was not carried out."))
 
     def call(**typed):
-        command.guarantees({"cluster": "docker", "client": "client-go", "out": tmp_path, "format": "json", **typed})
+        client = {} if typed.get("cluster") == "sim" else {"client": "client-go"}
+        command.guarantees({"cluster": "docker", **client, "out": tmp_path, "format": "json", **typed})
         output, messages = capsys.readouterr()
         return {row["name"]: row for row in json.loads(output)}, specs, messages
 
@@ -118,6 +119,16 @@ def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planne
     rows, specs, _ = planned(deep=True)
     assert (len(rows), specs["deletions 0"].workload) == (len(GUARANTEES) + 1, "scans")
     assert {(spec.deep, spec.docker.deep, spec.docker.kv) for spec in specs.values()} == {(True, True, 4)}
+
+
+@pytest.mark.parametrize(("uid", "cluster"), [(0, "docker"), (1000, "docker"), (0, "sim"), (0, "pd://127.0.0.1:1")])
+def test_only_tikvs_own_backup_vouches_for_backups(planned, monkeypatch, uid, cluster):
+    monkeypatch.setattr("os.geteuid", lambda: uid)
+    rows, specs, _ = planned(cluster=cluster, only=("backups", "snapshot-copies"))
+    assert specs.pop("snapshot-copies 0").workload == "backup"
+    is_possible = (uid, cluster) == (0, "docker")
+    assert [(spec.backups, spec.no_log_backup) for spec in specs.values()] == [(True, True)] * is_possible
+    assert (rows["backups"]["verdict"] == "not tested") != is_possible
 
 
 def test_the_longest_recovery_can_be_chosen(planned):
@@ -227,7 +238,8 @@ def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):
 @pytest.mark.long
 def test_all_promises_hold(tmp_path):
     code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "20")
-    others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name != "placement"}
+    real = ("placement", "backups")
+    others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name not in real}
     assert (code, others, len(rows)) == (ExitCode.VALID, set(), len(GUARANTEES))
 
 
