@@ -29,6 +29,8 @@ CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCod
         ("down < 1h", [row(state="until-repair")], "unknown"),
         ("down < 1h", [row(state="never")], "unknown"),
         ("down < 5s", [row(state="until-repair")], "broken"),
+        ("down < 5s", [replace(row(state="until-repair"), state="unknown")], "broken"),
+        ("failed < 50%", [replace(row(state="until-repair"), state="unknown")], "unknown"),
         ("reads-down < 1s", [row()], "holds"),
         ("reads-down < 5s", [row(reads_down=Down("failover", Seconds(1, 2), unseen=9))], "unknown"),
         ("reads-down < 100ms", [row()], "unknown"),
