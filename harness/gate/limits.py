@@ -133,7 +133,7 @@ def judge_limit(limit: GateLimit, groups: Mapping[str, Sequence[RunOutcome]]) ->
     if not found:
         return LimitOutcome(limit.text, limit.measure, "unknown", "not measured")
     verdict, room, words = min(found, key=lambda judged: (WORST_FIRST.index(judged.verdict), judged.room))
-    why = f"at worst {words}"
+    why = f"at worst, {words}"
     needed = any if limit.measure == _RECOVERY else all
     if verdict == "holds" and not all(needed(limit.measure in run.measures for run in own) for own in groups.values()):
         verdict, why = "unknown", f"{why}, but not measured in {len(runs) - len(found)} of {len(runs)} runs"

@@ -46,11 +46,12 @@ def test_the_options_in_a_file_are_used(at_home, monkeypatch):
 
 
 @pytest.mark.long
-def test_a_gate_passes(at_home, tmp_path):
+def test_a_gate_runs(at_home, tmp_path):
     assert call("gate", "gate.toml", "--out", tmp_path).code == 2  # since 0.7.0, a gate must name its cluster
     (config := tmp_path / "config.toml").write_text('cluster = "sim"')
     done = call("gate", "gate.toml", "--config", config, "--out", tmp_path, "--junit", tmp_path / "gate.xml")
-    assert done.code == 0, done
+    assert done.code == 3, done  # since 0.8.0, operations that never began under its partition leave p99 unknown
+    assert all(words in done.out for words in ("p99 < 20s is unknown", "unavailable < 45s holds")), done
 
 
 @pytest.mark.long

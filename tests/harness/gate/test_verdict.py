@@ -84,7 +84,7 @@ def test_a_red_gate_stores_its_result_and_shows_its_limits_in_ci(verdict_of, cap
     assert "quorumquake report runs\n" in screen
     assert "missed by 150 ms" in screen
     summary = Path("summary.md").read_text()
-    assert "100ms | broken | missed by 150 ms | at worst 250 ms |" in summary
+    assert "100ms | broken | missed by 150 ms | at worst, 250 ms |" in summary
     assert "on a simulated cluster" in summary
 
 

@@ -178,7 +178,7 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
 )
 def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
     length, change, code, words = case
-    shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', f"{length}\nrate = 20")
+    shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', length)
     (tmp_path / "gate.toml").write_text(shorter.replace(*change))
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == code
     assert words in " ".join(capsys.readouterr().out.split())
