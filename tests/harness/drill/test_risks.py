@@ -13,7 +13,7 @@ from quorumquake.harness.drill.shifts import RISK, repeats_for_a_shift
 from quorumquake.harness.records.drill.table import Down, Seconds, Service
 from tests.harness.drill.cases import drill, repeat, row
 
-# Of `drill --only store-dies,pd-dies` on the simulation, with seeds 1 to 12: down, reads-down, failed, slow, whole-again.
+# Of simulated drills with seeds 1 to 12: down, reads-down, failed, slow, whole-again.
 MEASURED = {
     "store-dies": [
         (14.49, 13.99, 0.088, 1.46, 1.75),
