@@ -20,6 +20,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
+from quorumquake.reports.compare.result import SEEDS
 from tests.support import properties
 
 BUG = "https://github.com/tikv/tikv/issues/1"
@@ -306,7 +307,7 @@ def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
         made = [
             executor.submit(make_run, tmp_path / str(release), seed, delay_s, **options)
             for release, delay_s in enumerate(delays_s)
-            for seed in range(release * RUNS, (release + 1) * RUNS)
+            for seed in range(release * SEEDS, (release + 1) * SEEDS)
         ]
         for future in made:
             future.result()

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.checkers.run.latencies import Timing
 from quorumquake.checkers.run.planned_starts import Pace, load_of
 from quorumquake.checkers.run.reads import find_reads
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.trial import RunTrial
+from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -22,7 +22,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.reports.statistics.measures import measure
+from quorumquake.reports.statistics.measures import READ_LATENCIES, measure
 from quorumquake.reports.statistics.overview import overview
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
@@ -92,12 +92,10 @@ def test_a_stale_read_stays_in_the_zone_of_the_clients_and_others_cross_zones():
     cluster.run(main())
 
 
-def reads_in(history):
-    """Return the reads of a history without a fixed rate, and their measures."""
-    reads = find_reads(history, load_of(history, Pace(0)))
-    return reads, {
-        name: it for name, it in measure(overview(history), Timing(), reads)[0].items() if name != "unavailable"
-    }
+def reads_in(history, pace):
+    """Return the reads of a history, and its measures."""
+    reads = find_reads(history, load_of(history, pace))
+    return reads, measure(overview(history), timing_in(history, pace), reads)[0]
 
 
 def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_snapshot_lacks():
@@ -112,7 +110,7 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
         *done(8, 11, start_ts=30),
         *done(11, 20, start_ts=1, final=True),
     ]
-    reads, measures = reads_in(History.from_ops(ops))
+    reads, measures = reads_in(History.from_ops(ops), Pace(0))
     assert {way: own.stalenesses for way, own in reads.items()} == {"stale": {5 * SECOND: 1}, "leader": {0: 1}}
     assert [measures[name] for name in ("staleness", "stale-read-p99", "leader-read-p50", "read-p50")] == [5, 1, 3, 1]
     assert "follower-read-p99" not in measures
@@ -124,11 +122,14 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
 )
 def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options):
     usual = {"seed": 1, "nemesis": "none", "time_limit": 20, "rate": 25, "staleness": "1s"}
-    outcome = RunTrial(make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options))()
+    spec = make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options)
+    outcome = RunTrial(spec)()
     assert outcome.code == ExitCode.VALID
     folder = Path(outcome.folder)
     assert (len(list(folder.glob("epochs/*/summary.json"))) > 2) == ("epoch_size" in options)
-    reads, exact = reads_in(History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs))
+    whole = History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs)
+    reads, measures = reads_in(whole, pace_of(spec))
+    exact = {name: measures[name] for name in (*READ_LATENCIES, "staleness")}
     assert "stale-read-p99" in exact
     assert {name: outcome.measures[name] for name in exact} == pytest.approx(exact, rel=0.01)
     page = (folder / "report.html").read_text()
@@ -171,9 +172,9 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
     [
         (SHORT, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ("", ""), ExitCode.VALID, "1 valid"),
-        (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p99 < 200ms, but it was"),
+        (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p95 < 200ms, but it was"),
         (SHORT, ('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
-        (SHORT, ('["stale-read-p99 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
+        (SHORT, ('["stale-read-p95 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
     ],
 )
 def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
