@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.hosts.docker import engine, local_images, locality
+from quorumquake.cluster.hosts.docker import engine, local_images, locality, trials
+from quorumquake.cluster.linux.clock.clocks import why_no_clocks
 from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.cli import invoke
@@ -73,6 +74,14 @@ def test_a_dry_run_changes_nothing(monkeypatch, command, kernel):
     Path("a.diff").write_text(DIFF)
     assert invoke([*command.split(), "--client", "client-go", "--dry-run"]) == ExitCode.VALID
     assert sorted(map(str, Path().iterdir())) == ["a.diff", "gate.toml"]
+
+
+@pytest.mark.skipif(bool(why_no_clocks()), reason=why_no_clocks())
+def test_a_dry_run_without_root_plans_clock_faults_and_starts_no_helper(monkeypatch, capsys):
+    monkeypatch.setattr(trials, "has_capabilities", lambda *_: False)
+    assert invoke(["run", "bank", "--cluster", "docker", "--seed", "1", "--dry-run"]) == ExitCode.VALID
+    plan, said = capsys.readouterr()
+    assert ("clock-skew" in plan, "helper containers" in " ".join(said.split())) == (True, True)
 
 
 def test_the_aim_of_a_diff_needs_no_engine(monkeypatch, capsys):

@@ -38,7 +38,7 @@ MAY_READ = (
     "harness/compare/command.py:_drawn_recoveries",
     # A run is described to the user.
     "harness/cli/run_printing.py:announce_load",
-    "harness/cli/run_printing.py:_announce_skipped_faults",
+    "harness/campaigns/missing_faults.py:announce_left_out",
     "harness/run/plan.py:used_client",
     "harness/live/feature.py:Live._snapshot",
 )
