@@ -20,7 +20,6 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from tests.servers.docker.test_disks import scenario
 from tests.support.docker.shell import ROOT, SMALLEST, cleaning
 from tests.support.docker.without_root import NAME, as_user, engine, helpers, nodes, other_user, status
 
@@ -29,6 +28,17 @@ __all__ = ["engine", "nodes"]  # fixtures
 pytestmark = [pytest.mark.long, cleaning]
 
 STORE = f"qq-{NAME}-kv1"
+SCENARIO = """
+scenario = 1
+workload = "bank"
+cluster = "docker"
+time-limit = 16
+faults = [
+  { at = "1s", for = "14s", kind = "clock-skew", on = "kv1", offsets_ms = -60000 },
+  { at = "2s", for = "1s", kind = "kill", on = "kv1" },
+  { at = "8s", for = "2s", kind = "partition", on = "kv2" },
+]
+"""
 
 
 def with_cluster(use):
@@ -128,12 +138,8 @@ def test_a_helper_shares_only_the_processes_of_its_server_and_is_replaced_if_it_
 
 def test_a_run_without_root_has_a_verified_partition_kill_and_skew(shell):
     """The kill comes while the skew is in force, so the restarted store needs a new helper."""
-    steps = (
-        'at = "1s", for = "12s", kind = "clock-skew", on = "kv1", offsets_ms = -60000',
-        'at = "3s", for = "1s", kind = "kill", on = "kv1"',
-        'at = "16s", for = "2s", kind = "partition", on = "kv2"',
-    )
-    run = [*scenario(shell, "bank", 20, *steps), *SMALLEST]
+    (shell.folder / "faults.toml").write_text(SCENARIO)
+    run = ["run", "--scenario", "faults.toml", *SMALLEST, *shell.images]
     done = subprocess.run(
         [*other_user(), sys.executable, "-m", "quorumquake", *run],
         cwd=shell.folder, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True, timeout=600,
