@@ -41,7 +41,8 @@ class Probes:
                 self._network.probe(*link, arrived, link)
         network = self._network
         slowest = max((network.degradation(*link)[1] + network.distance(*link) for link in took), default=0)
-        await self._loop.sleep_until(began + self._longest_ns + slowest)
+        queued = max((network.busy_until(*link) + 1 for link in took), default=0)  # behind those of an ended delay
+        await self._loop.sleep_until(max(began + self._longest_ns + slowest, queued))
         return took
 
     async def working(self, links: Sequence[Link], *, expected: bool) -> list[Link]:
@@ -210,7 +211,7 @@ class SimFaults(SimLeaders):
             self._degraded.pop(node, None)
             if how != Degradation():
                 self._degraded[node] = (how.loss_ppm, how.delay_ns)
-        self._apply_degradation(nodes, self._machines())
+        self._apply_degradation(nodes, [*self._machines(), CLIENTS])
         unaffected = [name for name in self._machines() if name not in nodes and name not in self._degraded]
         others = unaffected or self._machines()
         # Links keep the order of messages, so wait for those that were sent with the previous delay.
@@ -253,11 +254,13 @@ class SimFaults(SimLeaders):
         each = -(-_PROBES_PER_NODE // len(cut.links))
         if not on:  # links keep the order of messages
             await self._loop.sleep_until(self._loop.now() + how.delay_ns)
-        times = await self._probes.times(cut.links, each)
         # Links that other faults change meanwhile, or have made worse, prove nothing about this one.
         planned = (how.loss_ppm, how.delay_ns) if on else (0, 0)
-        uncut = {link: took for link, took in times.items() if not self._network.is_cut(*link)}
-        alone = {link: took for link, took in uncut.items() if self._network.degradation(*link) == planned}
+        network = self._network
+        shared = {link for link in cut.links if network.is_cut(*link) or network.degradation(*link) != planned}
+        times = await self._probes.times(cut.links, each)
+        uncut = {link: took for link, took in times.items() if not network.is_cut(*link)}
+        alone = {link: uncut[link] for link in uncut if link not in shared and network.degradation(*link) == planned}
         if not alone:
             early = any(time < planned[1] for took in uncut.values() for time in took)
             return Evidence(not early, {"held_by_others": len(cut.links)})

@@ -219,6 +219,10 @@ class SimNetwork:
         link = self._link(src, dst)
         return link.loss_ppm, link.delay
 
+    def busy_until(self, src: str, dst: str) -> int:
+        """Return when the last message that is under way on this link arrives."""
+        return self._link(src, dst).free_at
+
     def _link(self, src: str, dst: str) -> _Link:
         link = self._links.get((src, dst))
         if link is None:

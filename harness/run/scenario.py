@@ -72,7 +72,7 @@ _MODES: Final = {
 _OPTIONAL_COMMITS: Final = "optional-commits"  # stands for ``RunSpec.added_commits``
 # The keys besides the options.
 _KEYS: Final = (
-    *("scenario", "recorded", "title", "scaled", "waits", "workload", _OPTIONAL_COMMITS),
+    *("scenario", "recorded", "title", "scaled", "waits", "written", "workload", _OPTIONAL_COMMITS),
     *("rates", "operations", "faults", MAPPING),
 )
 _USUAL_WORKLOAD: Final = "payments"  # that of a drill

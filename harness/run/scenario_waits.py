@@ -30,7 +30,9 @@ def waits_lines(options: RunOptions, *, is_recorded: bool) -> list[str]:
     """Return the key ``waits`` if a saved file needs it, and otherwise a comment on it."""
     if not options.faults and not options.keeps_times:
         return []
-    if options.has_written_faults or not (is_recorded or any(map(has_random_start, options.faults or ()))):
+    if options.keeps_targets:
+        return ["waits = true", "written = true"]
+    if options.keeps_times or not (is_recorded or any(map(has_random_start, options.faults or ()))):
         return [f"waits = {toml_value(not options.keeps_times)}"]
     return [
         "# As in that run, a fault may wait, or avoid a node that is down. To run it as written, add: waits = false"
@@ -46,8 +48,9 @@ def read_waits(
     waits = FLAG.read(content.get("waits", are_drawn or (not ordered and "recorded" in content)), f"{where}waits")
     if waits and ordered:
         raise ordered.refusal("steps with a name or an order keep their times: omit `waits = true`")
-    has_key = "waits" in content
-    return (bool(faults) or has_key) and not waits, bool(faults) and has_key and waits and not are_drawn
+    is_saved = are_drawn or has_header or "recorded" in content
+    is_written = FLAG.read(content.get("written", not is_saved), f"{where}written")
+    return (bool(faults) or "waits" in content) and not waits, bool(faults) and waits and is_written
 
 
 def needed_s(faults: Sequence[PlannedFault], usual_ns: int, where: str) -> float:

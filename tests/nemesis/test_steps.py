@@ -116,3 +116,16 @@ def test_a_row_gives_up_a_repair_that_keeps_failing():
     play(row, answer)
     assert attempts == ["start-kill", *["stop-kill"] * MAX_REPAIRS]
     assert row.failure == "step a (kill) has a repair that was not verified"
+
+
+def test_a_step_of_a_row_follows_each_earlier_repair():
+    row = row_of({"for": 15}, {"at": 17})
+    times = play(row, lambda op: (9 * SECOND if op.f == "stop-kill" else SECOND, PROVED, None))
+    assert (times["start-kill", 2][0], row.failure) == (times["stop-kill", 1][1], "")
+
+
+def test_a_row_fails_if_its_steps_cannot_overlap():
+    faults = read_faults([{"kind": "kill", "for": 30}, {"kind": "kill", "at": 5, "for": 5}], ["", ""], None)
+    row = ScheduleGenerator(Schedule(faults), real=True, one_at_a_time=True, keeps_times=True, measured=True)
+    play(row)
+    assert "overlap with fault 1" in row.failure
