@@ -112,8 +112,9 @@ def find_wrong_rows(history: History) -> Iterator[Finding]:
         elif op.type == OK:
             found = Counter(op.value)
             began = int(history.pair[op.index])
-            for row, index in acknowledged.items():
+            for row, index in list(acknowledged.items()):
                 if index < began and row not in found:
+                    del acknowledged[row]  # each row counts once
                     text = f"row {row} was acknowledged, but a later read does not have it"
                     yield "lost-row", [index, op.index], text
             for row, count in found.items():

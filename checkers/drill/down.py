@@ -68,19 +68,19 @@ def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) 
     own = [_length(outage, times) for outage in outages]
     longest = seconds(*map(max, zip(*own, strict=True))) if has_service or (times.has_steps and own[1:]) else None
     forced = _forced_part(outages, times) if state == "forced" else None
-    forced = forced if forced and total.least - forced.least > SHORTEST / SECOND else None
     return Downtime(Down(state, total, affected, unseen / SECOND, longest, forced), of_regions, outages, times)
 
 
-def _forced_part(outages: Sequence[Outage], times: FailureTimes) -> Seconds:
-    """Add up each outage from the moment at which the faults left the cluster no way to serve, until it ended."""
+def _forced_part(outages: Sequence[Outage], times: FailureTimes) -> Seconds | None:
+    """Add up each outage from the moment at which the faults left no way to serve; None if little else remains."""
     least = most = 0
     for outage in outages:
         if spans := _forcing([outage], times):
             since = spans[0].since
             own = _length(outage._replace(served=max(outage.served, since), proven=max(outage.proven, since)), times)
             least, most = least + max(own[0], 0), most + own[1]
-    return seconds(least, most)
+    whole = sum(max(_length(outage, times)[0], 0) for outage in outages)
+    return seconds(least, most) if whole - least > SHORTEST else None
 
 
 def _state_of(of_regions: Sequence[Outage], times: FailureTimes) -> Literal["failover", "until-repair", "forced"]:

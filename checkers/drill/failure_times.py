@@ -46,7 +46,7 @@ class FailureTimes(NamedTuple):
 
     def in_force(self) -> list[tuple[float, float]]:
         """Return when any fault was in force or was being carried out, in seconds from the start."""
-        spans = merge_spans((fault.start_ns, fault.removal_ns or fault.end_ns) for fault in self.faults)
+        spans = merge_spans(((fault.start_ns, fault.removal_ns or fault.end_ns) for fault in self.faults), SECOND // 10)
         spans = spans if self.has_steps else [(self.start, self.repair)]
         return [((begin - self.start) / SECOND, (end - self.start) / SECOND) for begin, end in spans]
 

@@ -100,7 +100,7 @@ class _Diagnosis:
     def _loss(self, groups: list[SymptomGroup], read: TracedVersions, *, whole: bool, only_these: bool) -> Loss | None:
         """Count the lost writes. With ``only_these``, those outside the groups may be no failure, and do not count."""
         cases = [case for group in groups for case in (*group.cases, *group.led_to) if case.lost]
-        if groups and not only_these:
+        if any(self._places.values()) and not only_these:  # an anomaly names operations, unlike a crash
             begins = None if whole else deciding_losses(self._history, self._begins())
             if begins is not None and self._weights(begins).sum() <= MOST_WEIGHT_OF_WRITES:
                 again = self._versions(begins, whole=True)

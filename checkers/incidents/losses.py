@@ -37,14 +37,25 @@ def traced_loss(cases: Sequence[SymptomCase], versions: TracedVersions, time: Lo
     """Add up lost writes. ``whole`` says that all were looked at; ``time`` is None if the history has no times."""
     ends = [case.txn.end for case in cases]
     span = (None, None) if time is None else (int(time[min(ends)]), int(time[max(ends)]))
-    is_exact = whole and next(versions.undecided(), None) is None
+    is_exact = whole and next(versions.undecided(), None) is None and _knows_each_fate(versions)
     return Loss(len(cases), noun_of(cases), is_exact, not all(map(is_whole, cases)), *span)
 
 
+def _knows_each_fate(versions: TracedVersions) -> bool:
+    """Whether each acknowledged write is either kept or lost. A later write that read nothing hides which it is."""
+    return all(
+        (key, write) in versions.lost or (key in versions.kept and write in versions.kept[key].writers)
+        for key, writes in versions.acknowledged.items()
+        for write in writes
+    )
+
+
 def counted_loss(results: Results) -> Loss | None:
-    """Return the loss that a checker has counted itself: the audit of payments, or that of a set or a queue."""
+    """Return the loss that a checker has counted itself: that of payments, of rows, or of a set or a queue."""
     counts = results.counts()
     if counts.keys() & {"lost-transfer", "half-transfer"} and (lost := results.details_of("audit").get("lost")):
         is_exact = not any(verdict.shortfall for verdict in results.verdicts if verdict.checker == "audit")
         return Loss(lost, "transfer", is_exact, is_partial="half-transfer" in counts)
+    if counts.get("lost-row"):
+        return Loss(counts["lost-row"], "row", is_exact=True)
     return Loss(counts["lost"], "element", is_exact=True, is_acknowledged=False) if counts.get("lost") else None

@@ -9,7 +9,7 @@ from quorumquake.reports.words.leading import leading
 def whole_loss(results: Results) -> str:
     """Say how many writes were lost in all; empty if none was, or if the leading incident has them all."""
     loss, first = results.lost, leading(results).incident
-    if not loss or results.valid is not False or (first and first.lost >= loss.count):
+    if not loss or results.valid is not False or (first and loss.is_exact and first.lost >= loss.count):
         return ""
     noun = f"{'acknowledged ' if loss.is_acknowledged else ''}{printable(loss.noun, 40)}"
     words = [count(loss.count, noun) if loss.is_exact else f"at least {count(loss.count, noun)}"]

@@ -254,4 +254,8 @@ def test_the_outages_of_many_faults_add_up_and_a_forced_one_blames_nobody(outage
     assert len(found.outages) == len(outages)
     longest = found.down.longest or found.down.seconds
     assert longest.least <= max(end - begin for begin, end in outages) <= longest.most < longest.least + 2
+    if down := found.down.forced:  # only the last outage was forced
+        assert down.least <= outages[-1][1] - outages[-1][0] <= down.most < down.least + 2
+    assert bool(down) == (state == "forced" and len(outages) > 1)
+    assert found.times.in_force()[0] == (0, faults[0][1] - faults[0][0])
     assert state != "forced" or "left PD no majority" in remarks_on(found)[0]

@@ -190,6 +190,9 @@ def assert_row(truth, row, start, end, *, has_steps):
 
 
 def assert_lost(truth, history, lost, rows):
+    if lost is None:  # the planted bug has spoilt the audit, and no figure is published
+        assert not any(row.lost for row in rows)
+        return
     true = [op.value for op in history.ops() if op.f == "transfer" and truth.lacking(op)]
     assert (lost.count, lost.money) == (len(true), sum(value["amount"] for value in true))
     assert {number for row in rows for number in row.lost.ids} <= {value["id"] for value in true}

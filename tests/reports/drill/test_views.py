@@ -1,6 +1,7 @@
 """What people see of a drill: no figure says more than the record, and an unknown one never looks like zero."""
 
 import re
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -21,6 +22,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share
 from quorumquake.reports.drill.page import render_drill
+from quorumquake.reports.drill.plot import row_plot
 from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.drill.section import drill_sections
@@ -228,3 +230,32 @@ def test_the_page_of_a_disaster_says_what_happened():
     assert all(words in page for words in ("lost for good; the recovery", "each failure once", 'href="#table"'))
     assert "--short-timers" in page.partition('id="table"')[0]
     assert "--short-timers" in drill_screen(drill)
+
+
+def test_the_lead_has_the_figure_of_the_table_and_only_a_part_of_it_is_forced():
+    down = Down("forced", Seconds(38, 38.4), longest=Seconds(21, 21.2), forced=Seconds(17, 17.2))
+    drill = result([table(row(down=down))])
+    lead = render_drill(drill).partition('<p class="lead">')[2].partition("</p>")[0]
+    assert re.findall(r"(\d+)(?:\.\d)? s", lead) == ["38", "21", "17"]
+    for text in (render_drill(drill), " ".join(drill_screen(drill).split())):
+        assert re.search(r"17\S* s of it forced", text)
+
+
+def test_the_page_does_not_deny_that_a_row_had_two_failures_at_once():
+    page = render_drill(result([table(row("both", nodes=["kv1", "kv2"]))]))
+    assert not re.search("came alone|Two failures at once|loss of most copies", page)
+
+
+@pytest.mark.parametrize(
+    ("changes", "bands"),
+    [
+        ({"in_force": [(0, 10), (40, 50)], "held": 20}, [(0, 10), (40, 50)]),
+        ({"held": 20}, []),  # an older drill did not record when its faults were in force
+        ({"held": 50}, [(0, 50)]),
+    ],
+)
+def test_a_plot_shades_only_the_times_of_the_faults(monkeypatch, changes, bands):
+    axes = [Mock(), Mock()]
+    monkeypatch.setattr(plots, "figure_of", lambda _name, _title, _heights, draw, _width: draw(*axes))
+    row_plot("pauses", row("pauses", lasted=50.0, **changes))
+    assert [call.args for call in axes[0].axvspan.call_args_list] == bands

@@ -16,6 +16,7 @@ from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.features.catalogue import FEATURES
 
+_WRITES = ("put", "delete")
 STEP_S = 0.1  # between two looks
 
 type Span = tuple[float, float]
@@ -38,11 +39,11 @@ class Commits:
     def keep_data(self, cluster) -> None:
         for peer in _leaders(cluster):
             data, region = peer.machine.data, peer.region
-            kept = [(key, it.start_ts) for key, its in data.write.items() for it in its if it.kind in ("put", "delete")]
-            kept += [(key, lock.start_ts) for key, lock in data.lock.items()]  # the next reader commits it
+            kept = [(key, it.start_ts) for key, its in data.write.items() for it in its if it.kind in _WRITES]
+            kept += [(key, it.start_ts) for key, it in data.lock.items() if it.kind in _WRITES]  # a reader commits it
             self._stored.update(pair for pair in kept if region.contains(pair[0]))
             for key, records in data.write.items():
-                for one, later in combinations((it for it in records if it.kind in ("put", "delete")), 2):
+                for one, later in combinations((it for it in records if it.kind in _WRITES), 2):
                     if later.start_ts < one.commit_ts:
                         self._overwritten |= {(key, one.start_ts), (key, later.start_ts)}
 
