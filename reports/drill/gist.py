@@ -29,7 +29,12 @@ def loss_sentence(repeats: Sequence[Repeat]) -> str:
 
 def outage_sentence(lines: Sequence[Line]) -> str:
     """Name the longest outage of writes in any run. An outage that lasted until the repair outranks any failover."""
-    downs = [(row.down, line) for line in lines for row in line.rows if row.down]
+    downs = [
+        (row.down, line)
+        for line in lines
+        for row in line.rows
+        if row.down and (row.state == "measured" or row.down.state in NO_FAILOVER)  # then a row may be unknown
+    ]
     if not downs:
         return "No outage was measured."
     outages = [(down, line) for down, line in downs if down.state != "none"]
