@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.drill.attempts import NEVER, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.attempts import NamesAccounts, attempts_of
 from quorumquake.checkers.drill.baseline import Unserved
 from quorumquake.checkers.drill.disaster.aftermath import with_aftermath
 from quorumquake.checkers.drill.down import Downtime
@@ -14,6 +14,7 @@ from quorumquake.checkers.drill.meter import Meter, row_times
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.drill.service import Load, has_failures
+from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.checkers.payments.audit import audit_of
 from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
 from quorumquake.harness.core.interfaces import CheckContext

@@ -123,6 +123,10 @@ class Leaders(Protocol):
         """Map ``pd``, and ``region ID`` for each region that has a leader, to the name of the leading node."""
         ...
 
+    def region_starts(self) -> Sequence[bytes] | None:
+        """Return the clients' keys at which regions begin, as of the last ``look``; None if that is not certain."""
+        ...
+
     def pd_leader(self) -> str | None:
         """Return the PD member that leads."""
         ...
@@ -155,8 +159,8 @@ class Regions(Protocol):
         """Move a replica of the region of ``key`` to a store that has none."""
         ...
 
-    async def merge_region(self, key: bytes) -> Evidence:
-        """Merge the region of ``key`` with a neighbour."""
+    async def merge_region(self, key: bytes, *, only: bool = False) -> Evidence:
+        """Merge the region of ``key`` with a neighbour. Without ``only``, a cluster may take another region."""
         ...
 
     async def shuffle(self, what: str, on: bool) -> Evidence:
