@@ -14,7 +14,7 @@ _LOWEST_RATE: Final = 1
 class Unserved(NamedTuple):
     """The payments of a baseline at ``rate`` that got no answer, or never began. A conflict is an answer."""
 
-    count: int
+    failed: int
     due: int
     rate: float
 
@@ -28,18 +28,18 @@ class Unserved(NamedTuple):
     @property
     def are_too_many(self) -> bool:
         """Whether the figures of a failure would mostly show the baseline."""
-        return self.count > _MOST_UNSERVED * self.due
+        return self.failed > _MOST_UNSERVED * self.due
 
     @property
     def lower_rate(self) -> float | None:
         """The rate to try next; None if there is none."""
         # An overloaded cluster completes far fewer payments than it could, so they say little about its capacity.
-        divisor = 4 if 2 * self.count > self.due else 2
+        divisor = 4 if 2 * self.failed > self.due else 2
         return max(math.floor(self.rate / divisor), _LOWEST_RATE) if self.rate > _LOWEST_RATE else None
 
     def describe(self) -> str:
         """Return a phrase with the numbers."""
-        return f"{self.count:,} of {count(self.due, 'payment')} failed even without a fault"
+        return f"{self.failed:,} of {count(self.due, 'payment')} failed even without a fault"
 
     def why_no_baseline(self) -> str:
         """Return a phrase with the rate that a drill should try; empty if its failures can be measured."""

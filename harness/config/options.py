@@ -151,7 +151,8 @@ class RunOptions:
     payments: float | None = load_option(
         None,
         number("N", 1, 1000),
-        "Payments that are due each second in the workload payments, whatever the cluster does. [default: 20]",
+        "Payments that are due each second in the workload payments, whatever the cluster does."
+        " [default: 20, which a drill lowers until its baseline is clean]",
         off=None,
     )
     max_rate: float | None = load_option(
