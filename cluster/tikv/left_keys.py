@@ -3,16 +3,16 @@
 import re
 import time
 from collections import Counter, defaultdict
+from itertools import batched, chain
 from typing import Final, Literal
 
 import msgspec
 
 from quorumquake.cluster.tikv.plain_keys import PlainKeys
 from quorumquake.cluster.tikv.run_marks import MARKS, Mark
-from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX
 
 SILENT_S: Final = 3600  # many renewals, so that neither faults nor the clocks of two machines matter
-_OURS: Final = ((b"qq/", b"qq0"), (TABLE_PREFIX, TABLE_END))  # "0" follows "/"
+_START, _END = b"qq/", b"qq0"  # "0" follows "/". The workload ``table`` has other keys, but never on a user's cluster.
 # The workload ``backup`` has its copies below ``qq/backup/RUN.NUMBER/``.
 _OF_RUN: Final = re.compile(rb"(qq/[^/]+/[0-9a-f]{8,})(?:\.\d+)?/")
 
@@ -31,17 +31,15 @@ class LeftKeys(msgspec.Struct, frozen=True):
 
 def prefix_of_run(key: bytes) -> bytes:
     """Return the prefix of the run that has written a key; empty if the key does not look like ours."""
-    if key.startswith(TABLE_PREFIX):
-        return TABLE_PREFIX
     return found[1] + b"/" if (found := _OF_RUN.match(key)) else b""
 
 
 def _range_of(prefix: bytes) -> tuple[bytes, bytes]:
-    return prefix if prefix == TABLE_PREFIX else prefix[:-1] + b".", prefix[:-1] + b"0"
+    return prefix[:-1] + b".", prefix[:-1] + b"0"
 
 
 async def _marks(keys: PlainKeys) -> dict[bytes, dict[bytes, Mark]]:
-    """Return the marks by their prefix and their key. All runs of the workload ``table`` share one prefix."""
+    """Return the marks by their prefix and their key."""
     marks: dict[bytes, dict[bytes, Mark]] = defaultdict(dict)
     async for page in keys.pages(MARKS, MARKS[:-1] + b"0"):
         for key, value in page:
@@ -67,19 +65,18 @@ async def find_left_keys(keys: PlainKeys) -> list[LeftKeys]:
     """Return the keys of each run, in the order of the keys. Raises StoreError."""
     going = [_range_of(prefix) for prefix, marks in (await _marks(keys)).items() if _state(marks) == "going"]
     counts: Counter[bytes] = Counter()
-    for low, high in _OURS:  # a read would resolve the locks of a run, or wait for them
-        bounds = [low, *(bound for span in sorted(going) if low <= span[0] < high for bound in span), high]
-        for start, end in zip(bounds[::2], bounds[1::2], strict=True):
-            if start < end:
-                async for page in keys.pages(start, end):
-                    counts.update(filter(None, (prefix_of_run(key) for key, _ in page)))
+    bounds = [_START, *chain(*sorted(going)), _END]  # a read would resolve the locks of a run, or wait for them
+    for start, end in batched(bounds, 2, strict=True):
+        if start < end:
+            async for page in keys.pages(start, end):
+                counts.update(filter(None, (prefix_of_run(key) for key, _ in page)))
     marks = await _marks(keys)  # again, for the runs that have begun meanwhile
     states: dict[bytes, State] = {prefix: _state(marks[prefix]) for prefix in sorted({*counts, *marks})}
     return [LeftKeys(prefix, state, None if state == "going" else counts[prefix]) for prefix, state in states.items()]
 
 
 async def delete_left_keys(keys: PlainKeys, left: LeftKeys) -> bool:
-    """Delete the keys and locks of a run, and then its marks. Stop and return False if it turns out to be going.
+    """Delete the keys and locks of a run, and then its marks. Return False instead if it turns out to be going.
 
     Raises:
         StoreError: the rest of the keys remains.
@@ -90,8 +87,6 @@ async def delete_left_keys(keys: PlainKeys, left: LeftKeys) -> bool:
         return False
     await keys.resolve_locks(start, end)
     async for page in keys.pages(start, end):
-        if _state((await _marks(keys))[left.prefix]) == "going":
-            return False
         if own := [key for key, _ in page if prefix_of_run(key) == left.prefix]:
             await keys.delete(own)
     if marks:

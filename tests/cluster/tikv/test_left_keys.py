@@ -14,10 +14,9 @@ from quorumquake.cluster.tikv.left_keys import SILENT_S, delete_left_keys, find_
 from quorumquake.cluster.tikv.plain_keys import PAGE, PlainKeys
 from quorumquake.cluster.tikv.run_marks import MARKS, RENEW_S, Mark, marked
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.records.table.keys import TABLE_PREFIX, row_key
 
 RUN = b"qq/backup/0123456789ab/"
-OF_OTHERS = [b"qp/a", b"qq", b"qq/user/alice/1", b"qq0", RUN[:-1] + b".txt", TABLE_PREFIX[:-1] + b"._r1", b"t\x80\x01"]
+OF_OTHERS = [b"qp/a", b"qq", b"qq/user/alice/1", b"qq0", RUN[:-1] + b".txt", b"t\x80\x01"]
 
 
 class RawKeys:
@@ -49,13 +48,11 @@ def found_in(store):
 
 def test_all_keys_and_marks_of_ended_runs_go_and_no_others():
     own = [*(RUN + b"%d" % number for number in range(2 * PAGE)), RUN[:-1] + b".7/copy"]
-    store = RawKeys(*own, row_key(1), *OF_OTHERS)
+    store = RawKeys(*own, *OF_OTHERS)
     store.mark(RUN, has_ended=True)
-    store.mark(TABLE_PREFIX, has_ended=True)
     left = found_in(store)
     assert [(each.prefix, each.state, each.count) for each in left] == [
         (RUN, "ended", len(own)),
-        (TABLE_PREFIX, "ended", 1),
     ]
     assert all(run(delete_left_keys(PlainKeys(store), each)) for each in left)
     assert sorted(store.values) == sorted(OF_OTHERS)
@@ -72,20 +69,20 @@ def test_all_keys_and_marks_of_ended_runs_go_and_no_others():
     ],
 )
 def test_only_a_long_silence_makes_a_run_abandoned_and_a_going_one_is_not_read(marks, state):
-    store = RawKeys(row_key(1))
+    store = RawKeys(RUN + b"1")
     for mark in marks:
-        store.mark(TABLE_PREFIX, **mark)
+        store.mark(RUN, **mark)
     assert [each.state for each in found_in(store)] == [state]
-    assert (row_key(1) in store.read) == (state != "going")
+    assert (RUN + b"1" in store.read) == (state != "going")
 
 
-def test_a_run_that_begins_after_the_list_keeps_its_keys():
-    store = RawKeys(row_key(1))
-    store.mark(TABLE_PREFIX, has_ended=True)
+def test_a_run_that_is_back_after_the_list_keeps_its_keys():
+    store = RawKeys(RUN + b"1")
+    store.mark(RUN, age_s=2 * SILENT_S)
     [left] = found_in(store)
-    store.mark(TABLE_PREFIX)
+    store.mark(RUN)
     assert not run(delete_left_keys(PlainKeys(store), left))
-    assert row_key(1) in store.values
+    assert RUN + b"1" in store.values
 
 
 @pytest.mark.parametrize("prefix", [b"", b"q", b"qq/", b"qq/user/alice/", b"t\x80"])
