@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Listed, carry_out
+from quorumquake.harness.campaigns.missing_faults import announce_skipped_faults
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
@@ -20,6 +21,7 @@ from quorumquake.harness.config.output_kinds import MARKDOWN_MARK
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.slot import Slot
@@ -134,6 +136,7 @@ def run_many(
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
     for note in plan.notes:
         say(note)
+    announce_skipped_faults([plan])
     announce_notes([plan.cluster], [spec])
     if seeded:
         specs = {f"{spec.workload}, seed {seeded_spec.seed}": seeded_spec for seeded_spec in seeded}
@@ -226,6 +229,7 @@ def write_for_ci(
 
     Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
     """
+    announce_broken_limits(limit for outcome in outcomes.values() for limit in outcome.broken_limits)
     if junit_file is not None:
         code = try_writing(lambda: write_whole(junit_file, junit(outcomes, tested)), code)
     if markdown_file is not None:

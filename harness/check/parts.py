@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.checkers.epochs.old_data import LastState
 from quorumquake.checkers.run.outline import EpochSummary, LongHistory, Outline, summarise
 from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.pace import pace_of
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular
 from quorumquake.harness.history.columns import PlainEncoder
@@ -44,12 +45,13 @@ class Checked(NamedTuple):
 def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
     """Check the history of one epoch (a part of a long run); return its results and its summary statistics."""
     results = check.diagnose(check.history(history, run, is_whole=False), history, run)
-    return Checked(results, _summary_of(check, history))
+    return Checked(results, _summary_of(check, history, run))
 
 
-def _summary_of(check: Check, history: History) -> EpochSummary:
-    summary = summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
-    summary.writes = check.writes(history, is_whole=False)
+def _summary_of(check: Check, history: History, run: RunFolder) -> EpochSummary:
+    spec, shown = check.spec, check.coverage({"main": 0}).measure(history)
+    summary = summarise(history, shown, spec.concurrency, spec.zones, pace_of(spec))
+    summary.writes = check.writes(history, run, is_whole=False)
     return summary
 
 
@@ -84,7 +86,7 @@ def _read_outline(check: Check | None, folder: RunFolder) -> Outline:
             if summary := _read_summary(epoch):
                 outline.add(epoch.number, summary)
             elif check and (history := check.load(epoch)):
-                outline.add(epoch.number, _summary_of(check, history))
+                outline.add(epoch.number, _summary_of(check, history, folder))
     return outline
 
 

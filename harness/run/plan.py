@@ -36,11 +36,10 @@ from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import AddedFaults
-from quorumquake.harness.features.added_commits import can_mix_commits
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.asked import read_asked_run
+from quorumquake.harness.run.asked import can_mix_commits, read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import make_cluster, missing_capability
@@ -88,6 +87,11 @@ class Plan(msgspec.Struct):
     why_keep_no_data: Callable[[Results], str] | None = None
     notes: tuple[str, ...] = ()
     needs_report: Callable[[Results, History], bool] | None = None
+
+    @property
+    def skipped_faults(self) -> Mapping[str, str]:
+        """The faults that the run would draw, but that its real cluster lacks, each with the reason."""
+        return self.selection.skipped if not self.spec.simulated and self.spec.faults is None else {}
 
 
 def plan_run(spec: RunSpec) -> Plan:
@@ -277,6 +281,7 @@ def spec_of(
         extends=asked.may_extend,
         accepted=asked.accepted,
         has_auto_rate=asked.has_auto_rate,
+        may_lower_payments=bool(options.drill) and not {**file, **typed}.get("payments"),
         named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
         added_commits=added_commits,
     )

@@ -203,6 +203,10 @@ class Stalls(RecordedCheck):
         """Return whether a fault is in force. The nemesis lists one before its injection is complete."""
         return bool(self.run.nemesis and self.run.nemesis.in_force()) and not self._faults.is_starting
 
+    def proof_in_work(self) -> str:
+        has_failure = self._is_settling and self._prober is not None and self._prober.stalls.current
+        return "a probe has failed, and only its deadline can prove a stall" if has_failure else ""
+
     def limit_safe_point(self, ts: int) -> int:
         self._safe_point = max(self._safe_point, ts)
         return ts

@@ -5,11 +5,11 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.results import Results
 
 DRILL_CHECKER: Final = "drill"
-HARNESS_LIMIT: Final = "The harness was a limit"  # begins each remark that blames the harness
 BASELINE: Final = "baseline"
 ROW_NAME: Final = r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}"
 # Our own rows in their order, with their titles. The rows of a user's files follow them.
@@ -60,6 +60,7 @@ class Down(msgspec.Struct, frozen=True):
         regions: how many regions were seen to be down at some time.
         unseen: the longest further outage that could have gone unseen, because too little was tried.
         longest: the longest single outage, if ``seconds`` adds up those of several steps, or begins long before any.
+        forced: in the state ``forced``, the part of ``seconds`` that the faults forced; None if that is all of it.
     """
 
     state: Literal["none", "failover", "until-repair", "never", "forced"]
@@ -67,6 +68,7 @@ class Down(msgspec.Struct, frozen=True):
     regions: int = 0
     unseen: float = 0.0
     longest: Seconds | None = None
+    forced: Seconds | None = None
 
 
 class Service(msgspec.Struct, frozen=True):
@@ -75,6 +77,7 @@ class Service(msgspec.Struct, frozen=True):
     Attributes:
         failed: those that were not acknowledged, including ``not_begun`` and those in doubt.
         p99: the latency of the acknowledged ones, from their planned start; None if there are too few.
+        p99_of_all: the same for all that were due, for limits; None if there are too few, and before 0.8.0.
     """
 
     due: int
@@ -82,6 +85,7 @@ class Service(msgspec.Struct, frozen=True):
     not_begun: int
     p50: float | None
     p99: float | None
+    p99_of_all: Figure | None = None
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -162,6 +166,8 @@ class Row(msgspec.Struct, frozen=True):
         held: the sum of the lengths of its lasting faults; None in older drills, whose rows have one fault.
         title: the words that its scenario has for it; empty if they are those of ``FAILURES``.
         digest: equal for rows with equal steps; empty if they are those of our own row with this name.
+        is_harness_limit: whether the harness itself began payments late, or had no CPU left.
+        in_force: when any of its faults was in force, from the start of the first; empty in older drills.
     """
 
     failure: str
@@ -183,6 +189,8 @@ class Row(msgspec.Struct, frozen=True):
     held: float | None = None
     title: str = ""
     digest: str = ""
+    is_harness_limit: bool = False
+    in_force: list[tuple[float, float]] = []
 
 
 class Table(msgspec.Struct, frozen=True):
@@ -192,6 +200,7 @@ class Table(msgspec.Struct, frozen=True):
         payments: how many payments were due each second.
         regions: how many of ``all_regions`` had accounts.
         lost: all lost transfers, also those outside any measured row; None if the audit is incomplete.
+        is_overloaded: whether too many payments failed without a fault, so that no failure was measured.
     """
 
     payments: float
@@ -202,6 +211,7 @@ class Table(msgspec.Struct, frozen=True):
     all_regions: int = 0
     lost: Transfers | None = None
     remarks: list[str] = []
+    is_overloaded: bool = False
 
 
 def title_among(rows: Sequence[Row]) -> str:
