@@ -53,6 +53,8 @@ class Case:
         with recording_faults() as truth:
             self.results, history = simulate_and_judge(self.drawn.spec(folder))
         self.truth: FaultTruth = truth
+        ops = map(history.op, range(history.n))
+        self.client_since = next(op.time for op in ops if op.process == 0)  # it connects for its first operation
         self.is_excused = any(verdict.checker == "scenario" for verdict in self.results.verdicts)
         steps = {step["name"]: step for step in self.drawn.steps}
         ends = [op for op in history.nemesis_ops() if op.f.startswith("start-") and "evidence" in op.value]
@@ -136,6 +138,8 @@ def assert_worst_fault_counts(case: Case) -> None:
             certain = max((value for done, value in acting if done.in_force < time < done.repair), default=0)
             if thing[0] == "process" and any(v == DEAD and d.repair <= time <= d.fault.end_ns for d, v in acting):
                 certain = 0 if certain == PAUSED else certain  # a process must start before it can be frozen
+            if CLIENT in thing and time < case.client_since:
+                certain = 0
             found = case.truth.at(thing, time)
             assert found >= certain, f"cancelled fault: {thing} is {found} at {time}, and not {certain}"
             assert found in (0, *possible), f"unrecorded fault: {thing} is {found} at {time}"
