@@ -111,8 +111,6 @@ def run_row(folder: RunFolder) -> IndexRow:
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)
     run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
-    if whole := whole_loss(results):
-        run.sentence = f"In all, {whole}. {run.sentence}"
     if loss := results.permitted_loss():
         run.has_loss = True
         run.sentence += "" if loss in run.sentence else f" {loss}."
@@ -159,12 +157,13 @@ def _items(value: Any) -> list[Any]:
 
 
 def _findings(results: Results) -> dict[str, str]:
-    """Map the heading of each kind of incident to the sentence of its first incident.
+    """Map the heading of each kind of incident to the sentence of its first incident, or to the whole loss.
 
     Invalid results without incidents give the heading and the gist of their first anomaly.
     """
     anomalies = results.anomalies()
-    found: dict[str, str] = {}
+    whole = whole_loss(results)
+    found = {"Lost writes": f"{upper_first(whole)}."} if whole else {}
     for incident in results.incidents:
         found.setdefault(incident_title(incident), with_gist(incident, anomalies).sentence)
     if anomalies and not found and results.valid is False:

@@ -39,10 +39,11 @@ ON_THE_WAY_S = 0.3  # a write that began so long before a fault can meet it
 SHORTEST_S = 1 + 2 * STEP_S  # a shorter time need not count as an outage
 
 
-def seeds(share, quick=0):
-    """Return this share of all scenarios, of which the first few are quick tests."""
+def seeds(share, quick=()):
+    """Return this share of all scenarios, of which some are ``quick`` tests."""
     return [
-        pytest.param(it, marks=() if it < quick else pytest.mark.long) for it in range(max(round(share * SCENARIOS), 3))
+        pytest.param(it, marks=() if it in quick else pytest.mark.long)
+        for it in range(max(round(share * SCENARIOS), 3))
     ]
 
 
@@ -129,13 +130,14 @@ def assert_limit_decides(outcome, measure, least, most):
             assert limited(outcome, [GateLimit.read(f"{measure} < {bound:.3f}s")]).code == code, (measure, least, most)
 
 
-@pytest.mark.parametrize("seed", seeds(0.76, quick=3))
+@pytest.mark.parametrize("seed", seeds(0.76, quick=(0, 1, 10)))  # 0.7.0 misses the outage of seed 10
 def test_the_outages_of_a_run_and_the_limits_of_a_gate(tmp_path, seed):
     draw = random.Random(seed)
     workload, options = draw.choice([("register", {"keys": 16}), ("register", {"keys": 16}), ("bank", {})])
     load = draw.choice([{"rate": 25, "concurrency": 60}, {"rate": 25, "concurrency": 60}, {"rate": 25}])
     options = {"workload": workload, "workload_opt": options | {"read_share": 10}, "time_limit": "10s", "seed": seed}
-    truth, finished, outcome = trial(tmp_path, draw_faults(draw), **options, **load)
+    faults = [it | {"for": min(it["for"], 9.998 - it["at"])} if "for" in it else it for it in draw_faults(draw)]
+    truth, finished, outcome = trial(tmp_path, faults, **options, **load)
     assert finished.results.valid is not False
     writes, stats = writes_of(truth, finished.history), finished.results.details_of("stats")
     possible = [(begin - ON_THE_WAY_S, end + RETURN_S) for begin, end in truth.down(writes, gap_s=RETURN_S)]
@@ -159,7 +161,7 @@ LOSING = {  # the faults that make each bug lose writes
 }
 
 
-@pytest.mark.parametrize("seed", seeds(0.2, quick=1))
+@pytest.mark.parametrize("seed", seeds(0.2, quick=(0,)))
 def test_the_loss_in_a_headline(tmp_path, seed):
     draw = random.Random(seed)
     workload, bug = ("bank", "set", "append", "counter")[seed % 4], draw.choice(sorted(LOSING))
