@@ -151,7 +151,8 @@ class RunOptions:
     payments: float | None = load_option(
         None,
         number("N", 1, 1000),
-        "Payments that are due each second in the workload payments, whatever the cluster does. [default: 20]",
+        "Payments that are due each second in the workload payments, whatever the cluster does."
+        " [default: 20, which a drill lowers until its baseline is clean]",
         off=None,
     )
     max_rate: float | None = load_option(
@@ -292,6 +293,9 @@ class RunOptions:
         "Let TiKV back up, restore and ingest keys during the run, and check the results. Needs root.",
         needs=DOCKER,
         off=False,
+    )
+    no_log_backup: bool = check_option(
+        False, FLAG, "With --backups: restore only full and incremental backups.", needs=DOCKER, off=False
     )
     probes: bool = check_option(
         False, FLAG, "Probe each region beside the workload, and report one that stops serving.", off=False
