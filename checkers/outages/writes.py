@@ -82,6 +82,11 @@ def lacked_service(op: Op, took: int) -> bool:
     return op.error_word in _NO_SERVICE or (op.type != FAIL and took > SHORTEST)
 
 
+def all_borders(split_keys: Sequence[bytes], changes: Sequence[BorderChange]) -> list[bytes]:
+    """Return the keys at which a region has ever begun, in order."""
+    return sorted({*split_keys, *(key for change in changes for key in change.split)})
+
+
 def outages_of(
     writes: Sequence[Write], split_keys: Sequence[bytes], changes: Sequence[BorderChange], usual: int = 0
 ) -> list[Written]:
@@ -93,11 +98,11 @@ def outages_of(
         changes: the later splits and merges.
         usual: how long a write usually takes.
     """
-    numbers = np.array([write[:4] for write in writes], np.int64).reshape(-1, 4).T.copy()
+    numbers = np.fromiter((write[:4] for write in writes), (np.int64, 4)).T.copy()
     columns = _Columns(numbers[0], numbers[1], numbers[2].astype(bool), numbers[3].astype(bool))
-    borders = sorted({*split_keys, *(key for change in changes for key in change.split)})
-    pairs = [(at, bisect_right(borders, key)) for at, write in enumerate(writes) for key in write.keys]
-    owner, place = np.array(pairs, np.int64).reshape(-1, 2).T
+    borders = all_borders(split_keys, changes)
+    owner = np.repeat(np.arange(len(writes)), np.fromiter((len(write.keys) for write in writes), np.int64))
+    place = np.fromiter((bisect_right(borders, key) for write in writes for key in write.keys), np.int64)
     ranges = regions_of(columns, (owner, place), _snapshots(borders, split_keys, changes))
     patience = patience_for(usual)
 

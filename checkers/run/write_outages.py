@@ -15,7 +15,15 @@ import numpy as np
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.outages.detector import PAUSE, patience_for
 from quorumquake.checkers.outages.regions import NEVER
-from quorumquake.checkers.outages.writes import Layout, Write, WriteOutage, Written, lacked_service, outages_of
+from quorumquake.checkers.outages.writes import (
+    Layout,
+    Write,
+    WriteOutage,
+    Written,
+    all_borders,
+    lacked_service,
+    outages_of,
+)
 from quorumquake.checkers.run.stats import NOTABLE_NS, Stats, forced_recoveries
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import READBACK, SET_UP, Op
@@ -65,10 +73,14 @@ def writes_by_region(
     usual = int(np.median((end - start)[is_ok])) if is_ok.any() else 0
     is_slow = end - start > patience_for(usual)
     writes: dict[int, Write] = {}
+    borders = all_borders(layout.split_keys, changes)
+    alike: dict[frozenset[int], dict[bytes, Any]] = {}  # quick successes in the same regions share their keys
 
     def read(chosen: Longs) -> None:
         for at, op in _read(history, entry, chosen):
             keys, (begun, ended) = layout.keys_of(op), (int(start[at]), int(end[at]))
+            if is_ok[at] and not is_slow[at]:
+                keys = alike.setdefault(frozenset(bisect.bisect_right(borders, key) for key in keys), keys)
             if keys if is_ok[at] else lacked_service(op, ended - begun):
                 writes[at] = Write(begun, ended, bool(is_ok[at]), not is_ok[at], keys)
 

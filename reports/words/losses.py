@@ -1,6 +1,7 @@
 """The whole loss of a run in words."""
 
 from quorumquake.checkers.incidents.coincidences import seconds
+from quorumquake.checkers.incidents.symptoms import LOST_WRITES
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.words.leading import leading
@@ -9,7 +10,9 @@ from quorumquake.reports.words.leading import leading
 def whole_loss(results: Results) -> str:
     """Say how many writes were lost in all; empty if none was, or if the leading incident has them all."""
     loss, first = results.lost, leading(results).incident
-    if not loss or results.valid is not False or (first and loss.is_exact and first.lost >= loss.count):
+    if not loss or results.valid is not False:
+        return ""
+    if first and loss.is_exact and loss.count <= max(first.lost, first.kind == LOST_WRITES):  # a gist names one
         return ""
     noun = f"{'acknowledged ' if loss.is_acknowledged else ''}{printable(loss.noun, 40)}"
     words = [count(loss.count, noun) if loss.is_exact else f"at least {count(loss.count, noun)}"]
