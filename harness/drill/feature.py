@@ -2,12 +2,11 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
-from quorumquake.checkers.lab.recent import Recent
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
@@ -20,6 +19,7 @@ from quorumquake.harness.drill.disaster import options as of_disasters
 from quorumquake.harness.drill.disaster.link import DisasterFaults
 from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
 from quorumquake.harness.drill.orders import Orders
+from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
@@ -35,7 +35,7 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.reports.drill.reconciliation import write_reconciliation
 from quorumquake.reports.drill.section import drill_sections
-from quorumquake.workloads.payments import BALANCE, USUAL_RATE, Payments
+from quorumquake.workloads.payments import BALANCE, Payments
 
 if TYPE_CHECKING:
     from quorumquake.harness.drill.disaster.course import Course
@@ -110,8 +110,7 @@ class Drill(RecordedCheck):
         self._keys = self.settings.watched_keys = list(self._workload.account_keys())
         self._orders = Orders()
         self._service = ServiceLevel()
-        self._early = Recent(self._workload)
-        self._has_baseline: Callable[[], bool] = bool
+        self._pace = Pace(self._workload, self.settings.rate, is_free=self.spec.may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
         self._injector = DisasterFaults(self._orders)
         self._disaster: Course | None = None
@@ -142,20 +141,18 @@ class Drill(RecordedCheck):
             watch,
             orders=self._orders,
             service=self._service,
-            early=self._early,
+            pace=self._pace,
             record=self._record,
             disaster=self._disaster,
         )
-        self._has_baseline = lambda: rows.has_baseline
+        self._pace.clock = clock
         if self._disaster:
             self._disaster.follow(clock)
         deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
         try:
             with watch.listening(self._record):
                 async with watch.closely(), asyncio.TaskGroup() as group:
-                    self._rows = group.create_task(
-                        rows.carry_out(self._plan, self.spec.payments or USUAL_RATE, deadline)
-                    )
+                    self._rows = group.create_task(rows.carry_out(self._plan, deadline))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 
@@ -172,8 +169,7 @@ class Drill(RecordedCheck):
         return later(ctx, ctx.time + _HELD_NS) if is_held else self._load.next(ctx)
 
     def _note_payment(self, op: Op) -> None:
-        if op.f == "transfer" and not self._has_baseline():
-            self._early.observe(op)
+        self._pace.observe(op)
         if op.f == "transfer" and op.type != INVOKE:
             self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
 

@@ -1,6 +1,6 @@
 """The wait between two failures: until the replicas have caught up, the payments succeed, and PD is as before."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout, Watch
@@ -46,10 +46,10 @@ class Recovery:
         self._silent: dict[str, str] = {}
         self._usual_leaders: set[str] = set()
 
-    async def before_baseline(self) -> str:
-        """Wait until PD reports a healthy cluster. Return the problem that remains at the time limit, if any."""
+    async def before_baseline(self, gives_up: Callable[[], bool] = bool) -> str:
+        """Wait until PD reports a healthy cluster, the time is up, or ``gives_up``. Return the problem, if any."""
         began = self._clock.now()
-        while (why_not := self._why_pd_is_not_back()) and self._clock.now() < began + LIMIT_NS:
+        while (why_not := self._why_pd_is_not_back()) and self._clock.now() < began + LIMIT_NS and not gives_up():
             await self._readmit()
             await self._pause(_POLL_NS)
         await self.note_usual()

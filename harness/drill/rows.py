@@ -2,12 +2,11 @@
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.drill.baseline import Unserved
-from quorumquake.checkers.lab.recent import Recent
 from quorumquake.cluster.api.drill import Lookout, Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -18,10 +17,11 @@ from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, why_no_majority
 from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.orders import Orders, Played
+from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
-from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Lowered, Skipped, Started
+from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
 from quorumquake.nemesis.blast_radius import forbidden_nodes, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.situation import NotApplicable, Topology
@@ -39,10 +39,7 @@ _RAISE_SCORE: Final = ("disk-latency", "cpu-starve", "disk-stall", "disk-slow")
 
 
 class Rows:
-    """Runs the rows of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments.
-
-    So must ``early``, until ``has_baseline`` is true.
-    """
+    """Runs the rows of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments."""
 
     def __init__(
         self,
@@ -53,7 +50,7 @@ class Rows:
         *,
         orders: Orders,
         service: ServiceLevel,
-        early: Recent,
+        pace: Pace,
         record: Callable[[Entry], None],
         disaster: Course | None = None,
     ) -> None:
@@ -64,20 +61,21 @@ class Rows:
         self._watch = watch
         self._orders = orders
         self._service = service
-        self._early = early
-        self.has_baseline = False
+        self._pace = pace
         self._record = record
         self._recovery = Recovery(run, clock, lookout, watch, service)
         self._topology = Topology.of(run.cluster.nodes, (), ())
         self._hosts = facilities_of(run.cluster).hosts
 
-    async def carry_out(self, plan: DrillPlan, payments: float, of_clients: Mapping[str, str]) -> None:
+    async def carry_out(self, plan: DrillPlan, of_clients: Mapping[str, str]) -> None:
         """Carry out all rows, or skip them. ``of_clients`` has the settings of the clients, for the record."""
         self._timers, settings = await self._lookout.timers()
         titles = {row.name: row.title for row in plan.rows}
         digests = {row.name: row.digest for row in plan.rows if row.digest}
-        self._record(Begin(self._clock.now(), list(titles), payments, {**settings, **of_clients}, titles, digests))
-        why_spoilt = await self._take_baseline(plan.baseline_ns, payments)
+        self._record(
+            Begin(self._clock.now(), list(titles), self._pace.rate, {**settings, **of_clients}, titles, digests)
+        )
+        why_spoilt = await self._take_baseline(plan.baseline_ns)
         last = [row for row in plan.rows if not row.why_not][-1]
         for number, row in enumerate(plan.rows, start=1):
             title = f"{number} of {len(plan.rows)}: {lower_first(row.title)}"
@@ -93,37 +91,27 @@ class Rows:
             self._record(Skipped(self._clock.now(), row.name, why_not, is_spoilt, is_named))
             self._run.watcher.say(f"{title}: not tried, because {why_not}")
 
-    async def _take_baseline(self, length_ns: int, rate: float) -> str:
+    async def _take_baseline(self, length_ns: int) -> str:
         """Let the clients warm up, and record the baseline. Return why no failure can follow; empty if one can."""
-        since = 0  # from then on, all payments are due at ``rate``
+        pace = self._pace
         while True:
-            await self._clock.sleep_until(since + WARM_UP_NS)
-            if why_not := await self._recovery.before_baseline():
-                return f"the cluster was not well before the first failure: {why_not}"
-            start = self._clock.now()
-            await self._pause(length_ns)
-            # The first fault may meet the payments that are still open.
-            end = max(min(self._clock.now(), self._early.until), start + length_ns // 2)
-            payments = self._early.attempts("transfer")
-            payments = payments.where(payments.due >= since)
-            unserved = Unserved.among(payments, rate, start, end)
-            if not (unserved.are_too_many and self._run.features.spec.may_lower_payments and unserved.lower_rate):
+            await self._clock.sleep_until(pace.since + WARM_UP_NS)
+            # An overloaded cluster may never look well to PD.
+            why_not = await self._recovery.before_baseline(partial(pace.is_too_high, self._clock.now(), length_ns))
+            if not why_not:
+                await self._pause(length_ns)
+            start, end = pace.last(length_ns)
+            unserved = pace.unserved(start, end)
+            if not pace.may_lower(unserved):
                 break
-            rate = unserved.lower_rate
-            since = self._lower(rate, unserved.describe())
+            self._record(pace.lower(unserved))
+            self._run.watcher.say(f"{unserved.describe()}; trying {count(int(pace.rate), 'payment')} a second")
+        accounts = pace.end(start, end)
+        if why_not:
+            return f"the cluster was not well before the first failure: {why_not}"
         self._record(Baseline(start, end, self._watch.facts(is_real=not self._run.cluster.deterministic)))
-        is_usual = payments.is_ok & (payments.due >= start) & (payments.due < end)
-        self._service.set_baseline(payments.accounts[is_usual].ravel().tolist(), end - start)
-        self.has_baseline = True
+        self._service.set_baseline(accounts, end - start)
         return unserved.why_no_baseline()
-
-    def _lower(self, rate: float, why: str) -> int:
-        """Lower the rate of the payments, and return the time from which all of them follow it."""
-        self._run.features.settings.rate.change(self._clock.now(), rate)
-        since = self._clock.now() + SECOND  # the next payment at the old rate is due by then
-        self._record(Lowered(since, rate))
-        self._run.watcher.say(f"{why}; trying {count(int(rate), 'payment')} a second")
-        return since
 
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""

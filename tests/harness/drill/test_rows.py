@@ -322,6 +322,22 @@ def test_an_unnamed_rate_is_lowered_until_the_baseline_is_clean(monkeypatch, cap
     assert (table["baseline"]["failed"] == 0) == (valid is True)
 
 
+@pytest.mark.long
+def test_a_cluster_that_pd_finds_unwell_under_the_first_rate_gets_a_lower_one(monkeypatch):
+    class Overloaded(SimLookout):
+        async def stores(self):
+            is_slow = begun[int(now_s()) - 1] > 12
+            return (await super().stores())._replace(slow_scores={"kv1": 100 if is_slow else 1})
+
+    begun = Counter()
+    failing(monkeypatch, Unavailable, lambda: begun.update([int(now_s())]) or begun[int(now_s())] > 8)
+    monkeypatch.setattr(simulation, "SimLookout", Overloaded)
+    spec = make_spec("payments", {"accounts": 240, "regions": 3}, drill="slow-network", failure_time=2, nodes=3, seed=1)
+    verdict, [fault] = verdict_of(plan_run(spec))
+    assert (verdict.valid, verdict.details["table"]["payments"]) == (True, 5)
+    assert fault.start_ns < 60 * SECOND
+
+
 def test_a_slow_baseline_stops_nothing():
     verdict, faults = verdict_of(plan_of("slow-network", latency=80))
     assert (verdict.valid, len(faults)) == (True, 1)
