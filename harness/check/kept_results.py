@@ -43,7 +43,7 @@ def _failures(results: Results) -> set[tuple[str, object]]:
         *([("verdict", False)] if results.valid is False else ()),
         *(("checker", each.checker) for each in results.verdicts if each.valid is False),
         *(("anomaly", each.name) for each in (*results.anomalies(), *results.accepted(), *results.only_reported())),
-        *([("exit code", results.exit_code)] if results.failure else ()),
+        *([("exit code", results.exit_code)] if results.failure and results.exit_code else ()),
     }
 
 

@@ -228,6 +228,6 @@ def test_check_takes_a_drill_and_updates_it_after_a_run_has_changed(tmp_path):
     run = folder / "payments/latest"
     (run / "drill.jsonl").write_text("damaged\n")
     (run / "results.json").unlink()
-    assert quorumquake("check", run).returncode == ExitCode.UNKNOWN
+    assert quorumquake("check", run, "--save").returncode == ExitCode.UNKNOWN
     assert json.loads((folder / "drill.json").read_text())["code"] == ExitCode.UNKNOWN
     assert "No acknowledged payment was lost" not in (folder / "report.html").read_text()
