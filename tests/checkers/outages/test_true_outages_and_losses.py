@@ -8,12 +8,13 @@ import os
 import random
 import re
 from copy import replace
+from itertools import pairwise
 
 import pytest
 
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.op import FAIL, INVOKE
+from quorumquake.harness.core.op import FAIL, INVOKE, OK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.gate.limits import GateLimit, limited
@@ -101,25 +102,31 @@ def longest(spans):
 
 
 def writes_of(truth, history):
-    """Return for each key when the writes began that no conflict or refusal has answered."""
+    """Return for each key the start and the end of the writes that no conflict or refusal has answered."""
     found = {}
     for op in history.ops():
         if op.type == INVOKE and op.process != "nemesis" and (end := int(history.pair[op.index])) >= 0:
             last = history.op(end)
             if last.type != FAIL or last.error_word in ("timeout", "unavailable"):
                 for key in truth.keys_of(op):
-                    found.setdefault(key, []).append(op.time / SECOND)
+                    found.setdefault(key, []).append((op.time / SECOND, last.time / SECOND))
     return found
 
 
-def must_be_seen(truth, writes, keys, which=any):
-    """Return the longest true outage of the keys, from its first write on, that three writes have met."""
-    starts = sorted(start for key in keys for start in writes[key])
+def must_be_seen(truth, key, writes):
+    """Return the longest true outage of a key that three writes have met, from the first until the last gave up."""
     found = []
-    for begin, end in truth.down(keys, which):
-        met = [start for start in starts if begin <= start < end - STEP_S - ON_THE_WAY_S]
-        found += [(met[0], end - STEP_S)] if len(met) >= 3 and end - met[0] > SHORTEST_S else []
-    return longest(found)
+    for begin, end in truth.down([key]):
+        if len(met := [write for write in writes if begin <= write[0] < end - STEP_S - ON_THE_WAY_S]) >= 3:
+            found.append((met[0][0], min(end - STEP_S, max(ended for _, ended in met))))
+    return longest(span for span in found if span[1] - span[0] > SHORTEST_S)
+
+
+def without_service(truth, keys, history):
+    """Return the longest time in which no key could commit, and no read got by with a lease or an old timestamp."""
+    reads = [op.time / SECOND for op in history.ops() if op.type == OK and not truth.keys_of(op)]
+    spans = [(begin + ON_THE_WAY_S, end - STEP_S) for begin, end in truth.down(keys, all)]
+    return max(longest(it for a, b in spans for it in pairwise([a, *(at for at in reads if a < at < b), b])), 0)
 
 
 def assert_limit_decides(outcome, measure, least, most):
@@ -141,17 +148,17 @@ def test_the_outages_of_a_run_and_the_limits_of_a_gate(tmp_path, seed):
     assert finished.results.valid is not False
     writes, stats = writes_of(truth, finished.history), finished.results.details_of("stats")
     possible = [(begin - ON_THE_WAY_S, end + RETURN_S) for begin, end in truth.down(writes, gap_s=RETURN_S)]
-    least = max(must_be_seen(truth, writes, [key]) for key in writes)
+    least = max(must_be_seen(truth, key, writes[key]) for key in writes)
     assert outcome.measures["write-outage"] >= least
     if outage := stats["write_outage"]:
         begin, end = outage["begin_ns"] / SECOND, outage["end_ns"] / SECOND
         assert any(first <= begin and end <= last for first, last in possible)
     assert_limit_decides(outcome, "write-outage", least, longest(possible) + STEP_S)
 
-    of_reads = longest(truth.down(writes, all)) - 2 - STEP_S  # a leader that is cut off still has its lease
+    least = without_service(truth, writes, finished.history)
     most = longest(possible) + 1  # at this rate, something succeeds in each second
-    assert of_reads <= (stats["longest_outage"]["end_ns"] - stats["longest_outage"]["begin_ns"]) / SECOND <= most
-    assert_limit_decides(outcome, "unavailable", max(of_reads, 0), most)
+    assert least <= (stats["longest_outage"]["end_ns"] - stats["longest_outage"]["begin_ns"]) / SECOND <= most
+    assert_limit_decides(outcome, "unavailable", least, most)
 
 
 LOSING = {  # the faults that make each bug lose writes
