@@ -18,7 +18,6 @@ _OF_RUN: Final = re.compile(rb"(qq/[^/]+/[0-9a-f]{8,})(?:\.\d+)?/")
 
 # ``abandoned``: the run never said that it has ended, and has long been silent. Runs up to 0.7.0 said nothing at all.
 State = Literal["going", "abandoned", "ended"]
-_MOST_ALIVE_FIRST: Final[tuple[State, ...]] = ("going", "abandoned", "ended")
 
 
 class LeftKeys(msgspec.Struct, frozen=True):
@@ -58,7 +57,7 @@ def _state(marks: dict[bytes, Mark]) -> State:
         "ended" if mark.has_ended else "going" if now - mark.seen_s < SILENT_S else "abandoned"
         for mark in marks.values()
     }
-    return next((state for state in _MOST_ALIVE_FIRST if state in states), "abandoned")
+    return "going" if "going" in states else "ended" if states == {"ended"} else "abandoned"
 
 
 async def find_left_keys(keys: PlainKeys) -> list[LeftKeys]:

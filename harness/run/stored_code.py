@@ -37,7 +37,9 @@ def require_own_scenario(path: Path, typed: Collection[str]) -> None:
 
 def with_same_trust(sides: Sequence[Sequence[RunSpec]]) -> list[list[RunSpec]]:
     """Return the specs of a comparison. A workload is then unnamed in all runs or in none, so all are read alike."""
-    unnamed = {spec.workload: spec.workload for spec in chain(*sides) if isinstance(spec.workload, UnnamedWorkload)}
+    unnamed: dict[str, str] = {
+        spec.workload: spec.workload for spec in chain(*sides) if isinstance(spec.workload, UnnamedWorkload)
+    }
     return [[replace(spec, workload=unnamed.get(spec.workload, spec.workload)) for spec in side] for side in sides]
 
 
