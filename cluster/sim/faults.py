@@ -41,7 +41,8 @@ class Probes:
                 self._network.probe(*link, arrived, link)
         network = self._network
         slowest = max((network.degradation(*link)[1] + network.distance(*link) for link in took), default=0)
-        await self._loop.sleep_until(began + self._longest_ns + slowest)
+        queued = max((network.busy_until(*link) + 1 for link in took), default=0)  # behind those of an ended delay
+        await self._loop.sleep_until(max(began + self._longest_ns + slowest, queued))
         return took
 
     async def working(self, links: Sequence[Link], *, expected: bool) -> list[Link]:
@@ -151,7 +152,7 @@ class SimFaults(SimLeaders):
     # Disks.
 
     async def delay_syncs(self, node: str, delay_ms: int) -> Evidence:
-        """Add this time to each fsync; verified by timing one, unless the process is down."""
+        """Add this time to each fsync; verified by timing one. If the process is dead, only a relief is verified."""
         target = self._nodes[node]
         assert isinstance(target, RaftNode)
         before_ns, target.disk.delay_ns = target.disk.delay_ns, delay_ms * MILLISECOND
@@ -161,7 +162,7 @@ class SimFaults(SimLeaders):
             target.disk.sync(lambda: ends.append(self._loop.now()), lambda: None)
             await self._loop.sleep_until(began + before_ns + target.disk.delay_ns + 2 * max(FSYNC_NS) + MILLISECOND)
         if not ends:
-            return Evidence(not delay_ms, {"delay_ms": delay_ms, "state": "dead"})
+            return Evidence(not delay_ms or target.disk.delay_ns < before_ns, {"delay_ms": delay_ms, "state": "dead"})
         return Evidence(ends[0] - began >= delay_ms * MILLISECOND, {"delay_ms": delay_ms, "sync_ns": ends[0] - began})
 
     # Clocks.
@@ -210,7 +211,7 @@ class SimFaults(SimLeaders):
             self._degraded.pop(node, None)
             if how != Degradation():
                 self._degraded[node] = (how.loss_ppm, how.delay_ns)
-        self._apply_degradation(nodes, self._machines())
+        self._apply_degradation(nodes, [*self._machines(), CLIENTS])
         unaffected = [name for name in self._machines() if name not in nodes and name not in self._degraded]
         others = unaffected or self._machines()
         # Links keep the order of messages, so wait for those that were sent with the previous delay.
@@ -236,10 +237,10 @@ class SimFaults(SimLeaders):
                 self._set_degradation((other, one))
 
     def _set_degradation(self, link: Link) -> None:
-        """Give a link the worst loss of its ends and its own faults. Its own delay adds to that of its ends."""
+        """Give a link the worst loss and the worst delay of its ends and its own faults."""
         (loss, delay), (loss_too, delay_too) = (self._degraded.get(name, (0, 0)) for name in link)
         own = self._own_degradation(link)
-        self._network.degrade(*link, max(loss, loss_too, own.loss_ppm), max(delay, delay_too) + own.delay_ns)
+        self._network.degrade(*link, max(loss, loss_too, own.loss_ppm), max(delay, delay_too, own.delay_ns))
 
     async def degrade_links(self, cut: Cut, how: Degradation, *, on: bool, measures: bool = True) -> Evidence:  # noqa: ARG002
         """Add loss and delay to these links, or take them away; verified by counting and timing messages.
@@ -253,11 +254,13 @@ class SimFaults(SimLeaders):
         each = -(-_PROBES_PER_NODE // len(cut.links))
         if not on:  # links keep the order of messages
             await self._loop.sleep_until(self._loop.now() + how.delay_ns)
-        times = await self._probes.times(cut.links, each)
         # Links that other faults change meanwhile, or have made worse, prove nothing about this one.
         planned = (how.loss_ppm, how.delay_ns) if on else (0, 0)
-        uncut = {link: took for link, took in times.items() if not self._network.is_cut(*link)}
-        alone = {link: took for link, took in uncut.items() if self._network.degradation(*link) == planned}
+        network = self._network
+        shared = {link for link in cut.links if network.is_cut(*link) or network.degradation(*link) != planned}
+        times = await self._probes.times(cut.links, each)
+        uncut = {link: took for link, took in times.items() if not network.is_cut(*link)}
+        alone = {link: uncut[link] for link in uncut if link not in shared and network.degradation(*link) == planned}
         if not alone:
             early = any(time < planned[1] for took in uncut.values() for time in took)
             return Evidence(not early, {"held_by_others": len(cut.links)})

@@ -6,42 +6,41 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.checkers.run.upgrade import UpgradeStep
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
-from quorumquake.harness.check.parts import history_of
+from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.compare.conditions import other_options, other_scenarios, other_settings
+from quorumquake.harness.compare.conditions import other_debug_info, other_options, other_scenarios, other_settings
 from quorumquake.harness.compare.lockstep import read_lockstep
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.drill.compare import compare_drills
 from quorumquake.harness.drill.folder import is_drill
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.records.release_bugs import Build, only_in
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.stored import check_of, judge_run
+from quorumquake.harness.run.stored import judge_run, shown_history
+from quorumquake.harness.run.stored_code import with_same_trust
 from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.compare.differences import compare_sides
-from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
+from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, floor_of
 from quorumquake.reports.compare.upgrade_costs import costs_of
 from quorumquake.reports.compare.views import comparison_text, render_comparison
 from quorumquake.reports.drill.result import DRILL_RESULT
-from quorumquake.reports.statistics.measures import measure, measure_writes, recoveries
+from quorumquake.reports.statistics.measures import Basis, harness_limit, measure, measure_writes, recoveries
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import as_json, show
 from quorumquake.reports.upgrade.words import steps_in
 from quorumquake.reports.words.advisory import title_of
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.words.run_facts import merged_facts, run_facts
-from quorumquake.workloads.parts.registry import harmless_options, workload_class
+from quorumquake.workloads.parts.registry import declared_options, harmless_options
 
 Known = Sequence[KnownAnomaly] | None  # the accepted anomalies; None keeps those that each run accepted
 
@@ -67,7 +66,7 @@ def compare(
     folders = [_find_runs(path) for path in (path_a, path_b)]
     if common := {folder.path for folder in folders[0]} & {folder.path for folder in folders[1]}:
         raise UsageError(f"both {path_a} and {path_b} contain the run {min(common)}")
-    specs = [[read_spec(folder) for folder in side] for side in folders]
+    specs = with_same_trust([[read_spec(folder) for folder in side] for side in folders])
     upgraded_a, upgraded_b = ([len(spec.releases) > 1 for spec in side] for side in specs)
     only_a_upgrades = all(upgraded_a) and not any(upgraded_b)
     only_b_upgrades = all(upgraded_b) and not any(upgraded_a)
@@ -79,7 +78,7 @@ def compare(
         _read_side(path, side, own, test_of, known)
         for path, side, own in zip((path_a, path_b), folders, specs, strict=True)
     )
-    notes = [*other_scenarios(*specs), *other_options(*specs), *other_settings(*folders)]
+    notes = [*other_scenarios(*specs), *other_options(*specs), *other_settings(*folders), *other_debug_info(*folders)]
     if drills := [str(drill) for path in (path_a, path_b) for drill in _drills_at(path)[-1:]]:
         notes.append(f"This leaves out drills, which `compare` takes by their own folders: {listed(drills)}.")
     if crowded := [run for run in (*a.runs, *b.runs) if run.crowding]:
@@ -183,7 +182,7 @@ def _find_runs(target: str) -> list[RunFolder]:
 
 def _test_of(spec: RunSpec, *, names_upgrade: bool) -> str:
     """Name the test: the workload with the options that were changed, the faults, and whether there was an upgrade."""
-    usual = {option.name: option.default for option in workload_class(spec.workload).OPTIONS}
+    usual = {option.name: option.default for option in declared_options(spec.workload)}
     changed = {name: value for name, value in spec.workload_options.items() if value != usual.get(name)}
     changed = public_value("workload-opt", changed, harmless_options(spec.workload, spec.workload_options))
     options = [f"{name}={value}" for name, value in changed.items() if "\n" not in str(value)]  # not whole files
@@ -230,21 +229,25 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
     """Take the verdict of a run from its results, and measure its history, unless the run failed."""
     verdict = verdict_of(results.exit_code) if results.stage == "judged" else "failed"
     measures: dict[str, float] = {}
-    if verdict != "failed" and not results.crowding:
-        history = history_of(check_of(spec), folder)
-        seen = overview(history, spec.concurrency)
-        measures = measure(history, seen) | {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()}
-        measures |= {name: max(took, NOTABLE_NS / SECOND) for name, took in measure_writes(results).items()}
+    bases: dict[str, Basis] = {}
+    crowding = results.crowding or ""
+    if verdict != "failed" and not crowding:
+        history = shown_history(spec, folder)
+        seen, timing = overview(history, spec.concurrency), timing_in(history, pace_of(spec))
+        if not (crowding := harness_limit(spec, timing)):
+            measures, bases = measure(seen, timing)
+            measures |= {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()} | measure_writes(results)
     return ComparedRun(
         folder=str(folder.path),
         test=test,
         seed=spec.seed,
         verdict=verdict,
         anomalies=sorted({name for checked in results.verdicts if checked.valid is False for name in checked.counts}),
-        measures=measures,
+        measures={name: max(value, floor_of(name)) for name, value in measures.items()},
         history_sha256=results.history_sha256,
         known=[f"{entry.label} ({entry.anomaly})" for entry in results.known if entry.covers],
         peaks=results.peaks(),
         reported=sorted(set(map(title_of, results.only_reported()))),
-        crowding=results.crowding or "",
+        crowding=crowding,
+        bases=bases,
     )

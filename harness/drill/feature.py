@@ -19,6 +19,7 @@ from quorumquake.harness.drill.disaster import options as of_disasters
 from quorumquake.harness.drill.disaster.link import DisasterFaults
 from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
 from quorumquake.harness.drill.orders import Orders
+from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
@@ -34,7 +35,7 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.reports.drill.reconciliation import write_reconciliation
 from quorumquake.reports.drill.section import drill_sections
-from quorumquake.workloads.payments import BALANCE, USUAL_RATE, Payments
+from quorumquake.workloads.payments import BALANCE, Payments
 
 if TYPE_CHECKING:
     from quorumquake.harness.drill.disaster.course import Course
@@ -109,6 +110,7 @@ class Drill(RecordedCheck):
         self._keys = self.settings.watched_keys = list(self._workload.account_keys())
         self._orders = Orders()
         self._service = ServiceLevel()
+        self._pace = Pace(self._workload, self.settings.rate, is_free=self.spec.may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
         self._injector = DisasterFaults(self._orders)
         self._disaster: Course | None = None
@@ -139,18 +141,18 @@ class Drill(RecordedCheck):
             watch,
             orders=self._orders,
             service=self._service,
+            pace=self._pace,
             record=self._record,
             disaster=self._disaster,
         )
+        self._pace.clock = clock
         if self._disaster:
             self._disaster.follow(clock)
         deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
         try:
             with watch.listening(self._record):
                 async with watch.closely(), asyncio.TaskGroup() as group:
-                    self._rows = group.create_task(
-                        rows.carry_out(self._plan, self.spec.payments or USUAL_RATE, deadline)
-                    )
+                    self._rows = group.create_task(rows.carry_out(self._plan, deadline))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 
@@ -167,6 +169,7 @@ class Drill(RecordedCheck):
         return later(ctx, ctx.time + _HELD_NS) if is_held else self._load.next(ctx)
 
     def _note_payment(self, op: Op) -> None:
+        self._pace.observe(op)
         if op.f == "transfer" and op.type != INVOKE:
             self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
 

@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.api.drill import Lookout, Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -17,6 +17,7 @@ from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, why_no_majority
 from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.orders import Orders, Played
+from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
@@ -49,6 +50,7 @@ class Rows:
         *,
         orders: Orders,
         service: ServiceLevel,
+        pace: Pace,
         record: Callable[[Entry], None],
         disaster: Course | None = None,
     ) -> None:
@@ -59,18 +61,21 @@ class Rows:
         self._watch = watch
         self._orders = orders
         self._service = service
+        self._pace = pace
         self._record = record
         self._recovery = Recovery(run, clock, lookout, watch, service)
         self._topology = Topology.of(run.cluster.nodes, (), ())
         self._hosts = facilities_of(run.cluster).hosts
 
-    async def carry_out(self, plan: DrillPlan, payments: float, of_clients: Mapping[str, str]) -> None:
+    async def carry_out(self, plan: DrillPlan, of_clients: Mapping[str, str]) -> None:
         """Carry out all rows, or skip them. ``of_clients`` has the settings of the clients, for the record."""
         self._timers, settings = await self._lookout.timers()
         titles = {row.name: row.title for row in plan.rows}
         digests = {row.name: row.digest for row in plan.rows if row.digest}
-        self._record(Begin(self._clock.now(), list(titles), payments, {**settings, **of_clients}, titles, digests))
-        why_spoilt = await self._take_baseline(plan.baseline_ns, payments)
+        self._record(
+            Begin(self._clock.now(), list(titles), self._pace.rate, {**settings, **of_clients}, titles, digests)
+        )
+        why_spoilt = await self._take_baseline(plan.baseline_ns)
         last = [row for row in plan.rows if not row.why_not][-1]
         for number, row in enumerate(plan.rows, start=1):
             title = f"{number} of {len(plan.rows)}: {lower_first(row.title)}"
@@ -86,18 +91,27 @@ class Rows:
             self._record(Skipped(self._clock.now(), row.name, why_not, is_spoilt, is_named))
             self._run.watcher.say(f"{title}: not tried, because {why_not}")
 
-    async def _take_baseline(self, length_ns: int, rate: float) -> str:
+    async def _take_baseline(self, length_ns: int) -> str:
         """Let the clients warm up, and record the baseline. Return why no failure can follow; empty if one can."""
-        await self._clock.sleep_until(WARM_UP_NS)
-        if why_not := await self._recovery.before_baseline():
+        pace = self._pace
+        while True:
+            await self._clock.sleep_until(pace.since + WARM_UP_NS)
+            # An overloaded cluster may never look well to PD.
+            why_not = await self._recovery.before_baseline(partial(pace.is_too_high, self._clock.now(), length_ns))
+            if not why_not:
+                await self._pause(length_ns)
+            start, end = pace.last(length_ns)
+            unserved = pace.unserved(start, end)
+            if not pace.may_lower(unserved):
+                break
+            self._record(pace.lower(unserved))
+            self._run.watcher.say(f"{unserved.describe()}; trying {count(int(pace.rate), 'payment')} a second")
+        accounts = pace.end(start, end)
+        if why_not:
             return f"the cluster was not well before the first failure: {why_not}"
-        start = self._clock.now()
-        self._service.begin_baseline()
-        await self._pause(length_ns)
-        end = self._clock.now()
         self._record(Baseline(start, end, self._watch.facts(is_real=not self._run.cluster.deterministic)))
-        due = max(int(rate * (end - start) / SECOND), 1)
-        return why_no_baseline(due, due - self._service.end_baseline(end - start), rate)
+        self._service.set_baseline(accounts, end - start)
+        return unserved.why_no_baseline()
 
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.lab.costs import fault_id, measure_lab
 from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
@@ -27,6 +28,7 @@ from quorumquake.harness.records.lab import LAB, Rate
 from quorumquake.harness.records.live import Cost, Snapshot
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
+from quorumquake.harness.stored.records import is_cut_short
 from quorumquake.reports.lab.section import lab_sections
 from quorumquake.reports.lab.words import sentence, title_of
 from quorumquake.workloads.payments import Payments
@@ -58,7 +60,6 @@ class LabCosts(RecordedCheck):
             self.settings.watched_keys = workload.account_keys()
             self._writer = run.writer(COSTS)
             self._service = ServiceLevel()
-            self._service.set_baseline((), WINDOW_NS)
             self._groups = Groups(run, self._service, self._writer.add)
             self._so_far = CostsSoFar(workload, self.settings.rate, self._groups.all)
             self.settings.is_recovering = lambda: not self._why_unknown and self._groups.open is not None
@@ -162,6 +163,8 @@ def _measure(case: CheckCase) -> Costs:
         return Costs()
     if not isinstance(case.workload, Payments):
         return Costs(why_unknown=_OTHER_WORKLOAD)
+    if folder and is_cut_short(folder, read_results(folder), COSTS.name):
+        raise UnusableRecord(f"{COSTS.name} is incomplete")
     rates = [entry for entry in LAB.read(folder, history.attachments) if isinstance(entry, Rate)]
     if not rates or not all(0 < each.rate <= 1e6 for each in rates):
         raise UnusableRecord(f"{LAB.name} has no usable rate")

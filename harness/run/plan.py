@@ -88,6 +88,11 @@ class Plan(msgspec.Struct):
     notes: tuple[str, ...] = ()
     needs_report: Callable[[Results, History], bool] | None = None
 
+    @property
+    def skipped_faults(self) -> Mapping[str, str]:
+        """The faults that the run would draw, but that its real cluster lacks, each with the reason."""
+        return self.selection.skipped if not self.spec.simulated and self.spec.faults is None else {}
+
 
 def plan_run(spec: RunSpec) -> Plan:
     """Make the cluster and the workload, and draw the fault schedule.
@@ -276,6 +281,7 @@ def spec_of(
         extends=asked.may_extend,
         accepted=asked.accepted,
         has_auto_rate=asked.has_auto_rate,
+        may_lower_payments=bool(options.drill) and not {**file, **typed}.get("payments"),
         named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
         added_commits=added_commits,
     )

@@ -16,11 +16,13 @@ from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format
+from quorumquake.harness.stored.records import unverifiable
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.words.advisory import reported_words, title_of
+from quorumquake.reports.words.losses import whole_loss
 from quorumquake.reports.words.run_facts import label_words, run_facts
 from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline, incident_title
 
@@ -113,7 +115,7 @@ def run_row(folder: RunFolder) -> IndexRow:
         run.has_loss = True
         run.sentence += "" if loss in run.sentence else f" {loss}."
         run.findings["Permitted loss"] = f"{loss}."
-    run.sentence += reported_words(results) + _warnings(results)
+    run.sentence += f"{reported_words(results)}{_warnings(results)} {unverifiable(folder, results)}".rstrip()
     for finding in results.only_reported():
         sentence = upper_first(printable(finding.explanation.removeprefix(f"{finding.name}: "), TEXT))
         run.findings[f"{upper_first(title_of(finding))}, only reported"] = sentence
@@ -155,12 +157,13 @@ def _items(value: Any) -> list[Any]:
 
 
 def _findings(results: Results) -> dict[str, str]:
-    """Map the heading of each kind of incident to the sentence of its first incident.
+    """Map the heading of each kind of incident to the sentence of its first incident, or to the whole loss.
 
     Invalid results without incidents give the heading and the gist of their first anomaly.
     """
     anomalies = results.anomalies()
-    found: dict[str, str] = {}
+    whole = whole_loss(results)
+    found = {"Lost writes": f"{upper_first(whole)}."} if whole else {}
     for incident in results.incidents:
         found.setdefault(incident_title(incident), with_gist(incident, anomalies).sentence)
     if anomalies and not found and results.valid is False:

@@ -116,6 +116,12 @@ class PdFaults:
                 found[f"region {region.id}"] = self._stores[region.leader]
         return found
 
+    def region_starts(self) -> list[bytes] | None:
+        """Return where regions begin. A new leader of PD may list old regions without leaders, which gives None."""
+        if self._pd_leader is None or not self._regions or not all(region.leader for region in self._regions):
+            return None
+        return [self._api.decode(border) for region in self._regions for border in (region.start, region.end)]
+
     async def transfer_pd_leader(self) -> Evidence:
         """Make PD's leader resign; return whether another member took over, with both names."""
         before = await self._api.leader()
@@ -211,7 +217,7 @@ class PdFaults:
         moved, _ = await self._await_order(region, key, lambda now: target in now.stores and source not in now.stores)
         return Evidence(moved, {"region": region.id, "from": self._store_name(source), "to": self._store_name(target)})
 
-    async def merge_region(self, key: bytes) -> Evidence:
+    async def merge_region(self, key: bytes, *, only: bool = False) -> Evidence:  # noqa: ARG002 (it takes no other)
         """Merge the region of ``key`` into a neighbour; return whether PD confirms the merge, with the region ids."""
         regions = await self._next_regions()
         at = next((i for i, region in enumerate(regions) if region.contains(self._api.encode(key))), None)

@@ -20,6 +20,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
+from quorumquake.reports.compare.result import SEEDS
 from tests.support import properties
 
 BUG = "https://github.com/tikv/tikv/issues/1"
@@ -109,7 +110,7 @@ def test_a_longer_outage_of_writes_is_worse(compare, sets, tmp_path):
         file.write_text(json.dumps(results))
     code, text, _ = compare(sets / "old", tmp_path / "down")
     assert code == ExitCode.ANOMALY
-    assert re.search(r"outage of writes +<= 1 s +17 s +17 x .* worse\n", text), text
+    assert re.search(r"outage of writes +<=1 s +17 s +17 x .* worse\n", text), text
 
 
 def test_other_scenarios_and_settings_are_named(compare, sets, tmp_path):
@@ -122,6 +123,17 @@ def test_other_scenarios_and_settings_are_named(compare, sets, tmp_path):
     scenarios, settings = json.loads(compare(tmp_path / "old", tmp_path / "same", "--format", "json")[1])["notes"]
     assert "only A has kill at 5 s for 1 s; only B has kill at 36 s for 1 s" in scenarios
     assert "only A has tikv: tick = 1s; only B has tikv: tick = 2s" in settings
+
+
+def test_debug_information_that_only_one_side_loaded_is_named(compare, sets, tmp_path):
+    for name, choice in (("old", "dropped"), ("same", "kept")):
+        for file in shutil.copytree(sets / name, tmp_path / name, symlinks=True).glob("bank/2*/spec.json"):
+            spec = json.loads(file.read_text())
+            spec["description"]["debug_info"] = f"1.9 GB for each store, {choice}"
+            file.write_text(json.dumps(spec))
+    (note,) = json.loads(compare(tmp_path / "old", tmp_path / "same", "--format", "json")[1])["notes"]
+    assert "debug information in 0 of 7 runs of A, and in 7 of 7 of B" in note
+    assert not json.loads(compare(tmp_path / "old", sets / "same", "--format", "json")[1])["notes"]
 
 
 def test_times_from_a_crowded_machine_prove_no_regression(compare, sets, tmp_path):
@@ -295,7 +307,7 @@ def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
         made = [
             executor.submit(make_run, tmp_path / str(release), seed, delay_s, **options)
             for release, delay_s in enumerate(delays_s)
-            for seed in range(release * RUNS, (release + 1) * RUNS)
+            for seed in range(release * SEEDS, (release + 1) * SEEDS)
         ]
         for future in made:
             future.result()

@@ -208,7 +208,7 @@ def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
         return dict.fromkeys(trials, RunOutcome(ExitCode.UNKNOWN, str(tmp_path), "", ""))
 
     begun = []
-    dead = Table(20, [], Service(600, 598, 0, None, None))
+    dead = Table(20, [], Service(600, 598, 0, None, None), is_overloaded=True)
     monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
     monkeypatch.setattr(command, "run_trials", run_trials)
     monkeypatch.setattr(command, "table_of", lambda _: dead)
@@ -228,6 +228,6 @@ def test_check_takes_a_drill_and_updates_it_after_a_run_has_changed(tmp_path):
     run = folder / "payments/latest"
     (run / "drill.jsonl").write_text("damaged\n")
     (run / "results.json").unlink()
-    assert quorumquake("check", run).returncode == ExitCode.UNKNOWN
+    assert quorumquake("check", run, "--save").returncode == ExitCode.UNKNOWN
     assert json.loads((folder / "drill.json").read_text())["code"] == ExitCode.UNKNOWN
     assert "No acknowledged payment was lost" not in (folder / "report.html").read_text()

@@ -2,18 +2,16 @@
 
 import json
 import re
-from collections import Counter
 from pathlib import Path
 
-import numpy as np
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from quorumquake.checkers.run.reads import find_reads, measure_reads, quantile
+from quorumquake.checkers.run.planned_starts import Pace, load_of
+from quorumquake.checkers.run.reads import find_reads
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.trial import RunTrial
+from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -24,6 +22,8 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
+from quorumquake.reports.statistics.measures import READ_LATENCIES, measure
+from quorumquake.reports.statistics.overview import overview
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
 SHORT, LONG = 'time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'
@@ -92,6 +92,12 @@ def test_a_stale_read_stays_in_the_zone_of_the_clients_and_others_cross_zones():
     cluster.run(main())
 
 
+def reads_in(history, pace):
+    """Return the reads of a history, and its measures."""
+    reads = find_reads(history, load_of(history, pace))
+    return reads, measure(overview(history), timing_in(history, pace), reads)[0]
+
+
 def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_snapshot_lacks():
     def done(began_s, ended_s, **notes):
         return [Op(0, began_s * SECOND, 0, INVOKE, "f"), Op(0, ended_s * SECOND, 0, OK, "f", ext=notes)]
@@ -104,16 +110,10 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
         *done(8, 11, start_ts=30),
         *done(11, 20, start_ts=1, final=True),
     ]
-    reads = find_reads(History.from_ops(ops))
+    reads, measures = reads_in(History.from_ops(ops), Pace(0))
     assert {way: own.stalenesses for way, own in reads.items()} == {"stale": {5 * SECOND: 1}, "leader": {0: 1}}
-    measures = measure_reads(reads)
-    assert [measures[name] for name in ("staleness", "stale-read-p99", "leader-read-p50", "read-p50")] == [5, 1, 3, 2]
+    assert [measures[name] for name in ("staleness", "stale-read-p99", "leader-read-p50", "read-p50")] == [5, 1, 3, 1]
     assert "follower-read-p99" not in measures
-
-
-@given(st.lists(st.integers(0, 5) | st.integers(0, 100 * SECOND), min_size=1), st.sampled_from([0.5, 0.95, 0.99, 1]))
-def test_a_quantile_of_counted_times_is_that_of_their_list(times, share):
-    assert quantile(Counter(times), share, SECOND) == np.quantile([time / SECOND for time in times], share)
 
 
 @pytest.mark.long
@@ -122,12 +122,14 @@ def test_a_quantile_of_counted_times_is_that_of_their_list(times, share):
 )
 def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options):
     usual = {"seed": 1, "nemesis": "none", "time_limit": 20, "rate": 25, "staleness": "1s"}
-    outcome = RunTrial(make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options))()
+    spec = make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options)
+    outcome = RunTrial(spec)()
     assert outcome.code == ExitCode.VALID
     folder = Path(outcome.folder)
     assert (len(list(folder.glob("epochs/*/summary.json"))) > 2) == ("epoch_size" in options)
-    reads = find_reads(History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs))
-    exact = measure_reads(reads)
+    whole = History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs)
+    reads, measures = reads_in(whole, pace_of(spec))
+    exact = {name: measures[name] for name in (*READ_LATENCIES, "staleness")}
     assert "stale-read-p99" in exact
     assert {name: outcome.measures[name] for name in exact} == pytest.approx(exact, rel=0.01)
     page = (folder / "report.html").read_text()
@@ -170,14 +172,14 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
     [
         (SHORT, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ("", ""), ExitCode.VALID, "1 valid"),
-        (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p99 < 200ms, but it was"),
+        (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p95 < 200ms, but it was"),
         (SHORT, ('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
-        (SHORT, ('["stale-read-p99 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
+        (SHORT, ('["stale-read-p95 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
     ],
 )
 def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
     length, change, code, words = case
-    shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', f"{length}\nrate = 20")
+    shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', length)
     (tmp_path / "gate.toml").write_text(shorter.replace(*change))
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == code
     assert words in " ".join(capsys.readouterr().out.split())
