@@ -90,8 +90,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
         held.save_evidence(live.features, results, history)
     results.warnings += live.warnings
 
-    left = None if current_cut_off().has_cut else faults_left(plan.spec, folder)  # they have ended with the cluster
-    failures = [live.failure, held.failure, left]
+    failures = [live.failure, held.failure, faults_left(plan.spec, folder)]
     _report(plan, folder, results, history, failures, scenario=live.scenario)
     got_signal = live.got_signal or held.is_interrupted
     return Finished(folder, results, history, ExitCode(results.exit_code), results.failure, got_signal)
@@ -150,7 +149,7 @@ def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
     if not stays:  # the checker of the servers judges a server that does not start again, and --known may accept that
         down = {each.node for each in read_exits(folder.exits) or () if each.restarted is None}
         left = [entry for entry in left if down.isdisjoint(stopped_by(entry))]
-    if not left:
+    if not left or current_cut_off().has_cut:  # the faults of a round that was cut off have ended with its cluster
         return None
     kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))
     if not stays:
