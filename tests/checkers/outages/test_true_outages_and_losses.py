@@ -8,12 +8,13 @@ import os
 import random
 import re
 from copy import replace
+from itertools import pairwise
 
 import pytest
 
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.op import FAIL, INVOKE
+from quorumquake.harness.core.op import FAIL, INVOKE, OK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.gate.limits import GateLimit, limited
@@ -39,10 +40,11 @@ ON_THE_WAY_S = 0.3  # a write that began so long before a fault can meet it
 SHORTEST_S = 1 + 2 * STEP_S  # a shorter time need not count as an outage
 
 
-def seeds(share, quick=0):
-    """Return this share of all scenarios, of which the first few are quick tests."""
+def seeds(share, quick=()):
+    """Return this share of all scenarios, of which some are ``quick`` tests."""
     return [
-        pytest.param(it, marks=() if it < quick else pytest.mark.long) for it in range(max(round(share * SCENARIOS), 3))
+        pytest.param(it, marks=() if it in quick else pytest.mark.long)
+        for it in range(max(round(share * SCENARIOS), 3))
     ]
 
 
@@ -100,25 +102,31 @@ def longest(spans):
 
 
 def writes_of(truth, history):
-    """Return for each key when the writes began that no conflict or refusal has answered."""
+    """Return for each key the start and the end of the writes that no conflict or refusal has answered."""
     found = {}
     for op in history.ops():
         if op.type == INVOKE and op.process != "nemesis" and (end := int(history.pair[op.index])) >= 0:
             last = history.op(end)
             if last.type != FAIL or last.error_word in ("timeout", "unavailable"):
                 for key in truth.keys_of(op):
-                    found.setdefault(key, []).append(op.time / SECOND)
+                    found.setdefault(key, []).append((op.time / SECOND, last.time / SECOND))
     return found
 
 
-def must_be_seen(truth, writes, keys, which=any):
-    """Return the longest true outage of the keys, from its first write on, that three writes have met."""
-    starts = sorted(start for key in keys for start in writes[key])
+def must_be_seen(truth, key, writes):
+    """Return the longest true outage of a key that three writes have met, from the first until the last gave up."""
     found = []
-    for begin, end in truth.down(keys, which):
-        met = [start for start in starts if begin <= start < end - STEP_S - ON_THE_WAY_S]
-        found += [(met[0], end - STEP_S)] if len(met) >= 3 and end - met[0] > SHORTEST_S else []
-    return longest(found)
+    for begin, end in truth.down([key]):
+        if len(met := [write for write in writes if begin <= write[0] < end - STEP_S - ON_THE_WAY_S]) >= 3:
+            found.append((met[0][0], min(end - STEP_S, max(ended for _, ended in met))))
+    return longest(span for span in found if span[1] - span[0] > SHORTEST_S)
+
+
+def without_service(truth, keys, history):
+    """Return the longest time in which no key could commit, and no read got by with a lease or an old timestamp."""
+    reads = [op.time / SECOND for op in history.ops() if op.type == OK and not truth.keys_of(op)]
+    spans = [(begin + ON_THE_WAY_S, end - STEP_S) for begin, end in truth.down(keys, all)]
+    return max(longest(it for a, b in spans for it in pairwise([a, *(at for at in reads if a < at < b), b])), 0)
 
 
 def assert_limit_decides(outcome, measure, least, most):
@@ -129,27 +137,28 @@ def assert_limit_decides(outcome, measure, least, most):
             assert limited(outcome, [GateLimit.read(f"{measure} < {bound:.3f}s")]).code == code, (measure, least, most)
 
 
-@pytest.mark.parametrize("seed", seeds(0.76, quick=3))
+@pytest.mark.parametrize("seed", seeds(0.76, quick=(0, 1, 10)))  # 0.7.0 misses the outage of seed 10
 def test_the_outages_of_a_run_and_the_limits_of_a_gate(tmp_path, seed):
     draw = random.Random(seed)
     workload, options = draw.choice([("register", {"keys": 16}), ("register", {"keys": 16}), ("bank", {})])
     load = draw.choice([{"rate": 25, "concurrency": 60}, {"rate": 25, "concurrency": 60}, {"rate": 25}])
     options = {"workload": workload, "workload_opt": options | {"read_share": 10}, "time_limit": "10s", "seed": seed}
-    truth, finished, outcome = trial(tmp_path, draw_faults(draw), **options, **load)
+    faults = [it | {"for": min(it["for"], 9.998 - it["at"])} if "for" in it else it for it in draw_faults(draw)]
+    truth, finished, outcome = trial(tmp_path, faults, **options, **load)
     assert finished.results.valid is not False
     writes, stats = writes_of(truth, finished.history), finished.results.details_of("stats")
     possible = [(begin - ON_THE_WAY_S, end + RETURN_S) for begin, end in truth.down(writes, gap_s=RETURN_S)]
-    least = max(must_be_seen(truth, writes, [key]) for key in writes)
+    least = max(must_be_seen(truth, key, writes[key]) for key in writes)
     assert outcome.measures["write-outage"] >= least
     if outage := stats["write_outage"]:
         begin, end = outage["begin_ns"] / SECOND, outage["end_ns"] / SECOND
         assert any(first <= begin and end <= last for first, last in possible)
     assert_limit_decides(outcome, "write-outage", least, longest(possible) + STEP_S)
 
-    of_reads = longest(truth.down(writes, all)) - 2 - STEP_S  # a leader that is cut off still has its lease
+    least = without_service(truth, writes, finished.history)
     most = longest(possible) + 1  # at this rate, something succeeds in each second
-    assert of_reads <= (stats["longest_outage"]["end_ns"] - stats["longest_outage"]["begin_ns"]) / SECOND <= most
-    assert_limit_decides(outcome, "unavailable", max(of_reads, 0), most)
+    assert least <= (stats["longest_outage"]["end_ns"] - stats["longest_outage"]["begin_ns"]) / SECOND <= most
+    assert_limit_decides(outcome, "unavailable", least, most)
 
 
 LOSING = {  # the faults that make each bug lose writes
@@ -159,7 +168,7 @@ LOSING = {  # the faults that make each bug lose writes
 }
 
 
-@pytest.mark.parametrize("seed", seeds(0.2, quick=1))
+@pytest.mark.parametrize("seed", seeds(0.2, quick=(0,)))
 def test_the_loss_in_a_headline(tmp_path, seed):
     draw = random.Random(seed)
     workload, bug = ("bank", "set", "append", "counter")[seed % 4], draw.choice(sorted(LOSING))
@@ -190,6 +199,9 @@ def assert_row(truth, row, start, end, *, has_steps):
 
 
 def assert_lost(truth, history, lost, rows):
+    if lost is None:  # the planted bug has spoilt the audit, and no figure is published
+        assert not any(row.lost for row in rows)
+        return
     true = [op.value for op in history.ops() if op.f == "transfer" and truth.lacking(op)]
     assert (lost.count, lost.money) == (len(true), sum(value["amount"] for value in true))
     assert {number for row in rows for number in row.lost.ids} <= {value["id"] for value in true}
