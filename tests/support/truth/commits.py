@@ -33,7 +33,11 @@ class Commits:
 
     def look(self, cluster, now: int) -> None:
         has_timestamps = cluster.faults.pd_leader() is not None
-        regions = [peer.region for peer in _leaders(cluster) if peer.machine.merging is None]
+        regions = [
+            peer.region
+            for peer in _leaders(cluster)
+            if peer.machine.merging is None and peer.raft.leadership.transferee is None  # both stop proposals
+        ]
         self._looks.append((now, regions if has_timestamps else []))
 
     def keep_data(self, cluster) -> None:
