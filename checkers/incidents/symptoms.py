@@ -152,7 +152,7 @@ def lost_writes(versions: TracedVersions) -> Iterable[SymptomCase]:
     found: dict[TracedTxn, SymptomCase] = {}
     for (key, write), root in versions.lost.items():
         case = found.setdefault(write, SymptomCase(write, lost=True, raced=True))
-        parent = root.writes[key]
+        parent = root.writes.get(key)  # in a part of a history, only the name of the root may be known
         kept = versions.kept[key].writers
         rivals = [each for each in versions.children.get((key, parent), ()) if each in kept] if parent else []
         case.keys.append(key)
@@ -215,7 +215,7 @@ def _misreads(versions: TracedVersions, losses: list[SymptomCase]) -> list[Sympt
     """
     found: dict[TracedTxn, SymptomCase] = {}
     for key, root in dict.fromkeys((key, versions.lost[key, case.txn]) for case in losses for key in case.keys):
-        parent = root.writes[key]
+        parent = root.writes.get(key)
         missed = [each for each in versions.readers.get((key, parent or NOTHING), ()) if each.must_see(root)]
         if parent is None or len(missed) != 1 or missed[0].outcome != OK or key not in missed[0].writes:
             return []

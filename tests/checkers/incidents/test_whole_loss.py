@@ -47,7 +47,8 @@ def test_the_run_of_the_tutorial_has_lost_111_transfers_wherever_it_is_shown(tmp
     monkeypatch.setattr(diagnosis, "MOST_WEIGHT", 9_000)  # the incidents of a long history come from parts of it
     monkeypatch.setattr(diagnosis, "MOST_INCIDENTS", 1)
     history = History.load(folder.path, check.workload.encoder())
-    assert check.diagnose(results, history).lost == results.lost
+    in_part = check.diagnose(results, history)
+    assert (in_part.lost, in_part.warnings) == (results.lost, [])
     monkeypatch.setattr(diagnosis, "MOST_WEIGHT_OF_WRITES", 0)
     assert "at least" in headline(check.diagnose(results, history))
 
