@@ -111,9 +111,10 @@ class RaftFault(Fault):
         return "it needs three replicas" if topology.replicas < len(ROLES) else ""
 
     def why_idle(self, plan: FaultParams, topology: Topology) -> str:  # noqa: ARG002
-        """Return a reason if no link has two ends."""
-        has_link = any(sender != receiver or sender == ANY_STORE for sender, receiver in ends_of(plan["links"]))
-        return "" if has_link else "a store sends itself no messages, so give links two different ends"
+        """Return a reason if the fault has links, but none with two ends."""
+        if "links" in plan and all(sender == receiver != ANY_STORE for sender, receiver in ends_of(plan["links"])):
+            return "a store sends itself no messages, so give links two different ends"
+        return ""
 
     def with_links(self, given: Mapping[str, Any], topology: Topology, roles: Sequence[str]) -> FaultParams:
         """Return a scenario's checked parameters. The ends of its links may be stores or ``roles``."""
