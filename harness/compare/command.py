@@ -29,7 +29,7 @@ from quorumquake.harness.run.stored_code import with_same_trust
 from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.compare.differences import compare_sides
-from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, floor_of
+from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
 from quorumquake.reports.compare.upgrade_costs import costs_of
 from quorumquake.reports.compare.views import comparison_text, render_comparison
 from quorumquake.reports.drill.result import DRILL_RESULT
@@ -243,7 +243,7 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         seed=spec.seed,
         verdict=verdict,
         anomalies=sorted({name for checked in results.verdicts if checked.valid is False for name in checked.counts}),
-        measures={name: max(value, floor_of(name)) for name, value in measures.items()},
+        measures=measures,
         history_sha256=results.history_sha256,
         known=[f"{entry.label} ({entry.anomaly})" for entry in results.known if entry.covers],
         peaks=results.peaks(),

@@ -25,6 +25,7 @@ from quorumquake.reports.compare.result import (
     ComparedRun,
     Difference,
     Side,
+    floor_of,
 )
 from quorumquake.reports.statistics.measures import THROUGHPUT, figure_in
 from quorumquake.reports.statistics.rank_test import Group, Shift, can_differ
@@ -71,10 +72,11 @@ def _by_seed(runs: Sequence[ComparedRun], measure: str) -> Mapping[tuple[tuple[s
         if measure in run.measures:
             seeds.setdefault(run.seed, []).append(run)
     found: dict[tuple[tuple[str, ...], int], Figure] = {}
+    floor = max(floor_of(measure), _LEAST)
     for seed, own in seeds.items():
         figures = [figure_in(run.measures, run.bases, measure) for run in own]
         bounds = ([figure.least for figure in figures], [figure.upper for figure in figures])
-        logs = (_sign(measure) * fmean(math.log(max(value, _LEAST)) for value in values) for values in bounds)
+        logs = (_sign(measure) * fmean(math.log(max(value, floor)) for value in values) for values in bounds)
         found[tuple(sorted({run.test for run in own})), seed] = Figure.between(*sorted(logs))
     return found
 

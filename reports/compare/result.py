@@ -57,7 +57,7 @@ class ComparedRun(msgspec.Struct):
         test: the workload and the faults.
         verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
         measures: as in ``reports/statistics/measures.py``, with the recovery after each kind of fault and the longest
-            outage of writes. None is below its ``floor_of``.
+            outage of writes.
         known: the bugs that explain further anomalies, see ``--known``.
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
         reported: the titles of the findings that are only reported.

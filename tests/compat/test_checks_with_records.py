@@ -159,7 +159,8 @@ def test_a_comparison_keeps_its_leaks_and_its_changes(words):
     for name, to in (("known", ""), ("sound", ""), ("leaks", "new/leaks"), ("lockstep", "new/fuzz/lockstep")):
         unpack(name, to)
     stored = json.loads(json.dumps(EXPECTED[words]).replace('"leaks":', '"reported":'))  # today's name of that key
-    assert changes(stored, answer_to(words)) == []
+    redefined = (".p50", ".p95", ".p99", ".throughput", ".differences")  # by 0.8.0
+    assert [each for each in changes(stored, answer_to(words)) if not each.partition(":")[0].endswith(redefined)] == []
 
 
 # Searches.
