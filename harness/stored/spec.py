@@ -22,7 +22,7 @@ def _only_report(spec: Content) -> None:
 def _name_other_sides(spec: Content) -> None:
     for holder in (spec, *spec.get("rows", ())):
         for fault in holder.get("faults") or ():
-            name_other_side(fault["plan"])
+            name_other_side(fault.get("plan", {}))
 
 
 SPEC_FILE: Final = Format(

@@ -125,7 +125,7 @@ async def test_closed_clients_go_with_their_links_and_a_late_answer_does_no_harm
     await cluster.faults.resume(leader)
     await cluster.faults.degrade(["kv1"], Degradation())
     names = {*network._nodes, *cluster.pruner.connections, *(name for link in network._links for name in link)}
-    assert {name for name in names if name.startswith("client")} == {"client-0", "client-2"}
+    assert {name for name in names if name.startswith("client-")} == {"client-0", "client-2"}
     await write(again, {b"a": b"3"})
 
 

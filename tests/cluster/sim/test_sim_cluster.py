@@ -53,7 +53,7 @@ def test_the_description_is_json_and_contains_the_seed():
 
 def test_unsupported_faults_are_refused_with_the_reason():
     undo = {"heal", "start", "resume", "remove_store"}
-    questions = {"look", "leaders", "pd_leader", "region_leader", "lead_from", "incomplete_regions"}
+    questions = {"look", "leaders", "pd_leader", "region_leader", "region_starts", "lead_from", "incomplete_regions"}
     injections = {name for name in dir(Faults) if not name.startswith("_")} - undo - questions
     cluster = SimCluster(Streams(1), 3)
     capabilities = cluster.capabilities()

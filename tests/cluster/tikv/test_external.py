@@ -77,7 +77,7 @@ def test_all_faults_but_killing_clients_are_refused_with_the_reason():
     # All other methods of Faults undo faults, return leaders or serve workloads that need an ability.
     methods = {name for name, member in inspect.getmembers(Faults, inspect.isfunction) if not name.startswith("_")}
     undo = {"heal", "start", "resume", "remove_store"}
-    questions = {"look", "leaders", "pd_leader", "region_leader", "lead_from", "incomplete_regions"}
+    questions = {"look", "leaders", "pd_leader", "region_leader", "region_starts", "lead_from", "incomplete_regions"}
     assert methods - set(INJECTIONS) == undo | questions
 
 

@@ -90,8 +90,8 @@ def test_new_servers_are_probed_if_they_must_recover(options, has_probes, monkey
     assert settling.join() is has_probes
 
 
-@pytest.mark.parametrize(("is_named", "valid"), [(False, True), (True, "unknown")])
-def test_probes_that_fail_make_a_run_unknown_only_if_the_user_named_them(is_named, valid, monkeypatch):
+@pytest.mark.parametrize("is_named", [False, True])
+def test_probes_that_fail_make_a_run_unknown(is_named, monkeypatch):
     """The simulation stands in for Docker, where alone a run has probes by default."""
 
     async def fail(*_):
@@ -100,5 +100,5 @@ def test_probes_that_fail_make_a_run_unknown_only_if_the_user_named_them(is_name
     monkeypatch.setattr(Stalls, "applies", staticmethod(lambda _: True))
     monkeypatch.setattr(Stalls, "_open_probes", fail)
     results, _ = simulate_and_judge(make_spec("bank", nemesis="none", time_limit=2, seed=1, probes=is_named))
-    assert results.valid == valid
-    assert any("PD has not answered" in each for each in results.warnings) is not is_named
+    assert results.valid == "unknown"
+    assert any("PD has not answered" in verdict.note for verdict in results.verdicts)
