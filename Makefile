@@ -24,7 +24,7 @@ help:
 	@echo "make types      the types of all files; make test checks only changed ones"
 	@echo "make test-long  the longer tests: many seeds, real servers, Docker, Go"
 	@echo "make test-beds  those that need a special bed; BED=NAME chooses one"
-	@echo "make test-long-and-beds  both, as in CI, which is faster"
+	@echo "make test-long-and-beds  both, in the order of CI"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"
