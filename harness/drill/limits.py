@@ -1,11 +1,11 @@
 """The limits on the figures of a drill, such as ``down < 30s``, and whether they hold."""
 
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import ClassVar, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.harness.config.limits import WORST_FIRST, Limit, Verdict
+from quorumquake.harness.config.limits import WORST_FIRST, Limit, Unit, Verdict
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.records.drill.table import Row, Service
@@ -36,7 +36,7 @@ class _Judged(NamedTuple):
 class DrillLimit(Limit):
     """An upper bound for a column. Without a ``failure``, it is for all failures."""
 
-    UNITS = frozendict({name: column.unit for name, column in COLUMNS.items()})
+    UNITS: ClassVar[Mapping[str, Unit]] = {name: column.unit for name, column in COLUMNS.items()}
     EXAMPLE = "down < 30s"
 
     def judge(self, repeats: Sequence[Repeat], rows: Sequence[FailureSummary], named: Sequence[str]) -> LimitOutcome:

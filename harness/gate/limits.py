@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, Self
+from typing import ClassVar, Final, NamedTuple, Self
 
 from msgspec.structs import replace
 
@@ -46,7 +46,9 @@ class _Judged(NamedTuple):
 class GateLimit(Limit):
     """A limit for a measure of a run."""
 
-    UNITS = frozendict({name: _OTHER_UNITS.get(name, "seconds") for name in (*_UNMEASURED, _RECOVERY)})
+    UNITS: ClassVar[Mapping[str, Unit]] = {
+        name: _OTHER_UNITS.get(name, "seconds") for name in (*_UNMEASURED, _RECOVERY)
+    }
     EXAMPLE = "p99 < 200ms"
 
     @classmethod

@@ -3,7 +3,7 @@
 docs/search.md#what-a-run-reached lists the events.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -19,10 +19,10 @@ VERSIONS_COLLECTED: Final = "versions-collected"
 LOCKS_RESOLVED: Final = "locks-resolved"
 ENGINE_READS: Final = "engine-reads"  # is not among ``ROWS``, and has a count only if the in-memory engine has served
 # Likewise, the count of each of ``--small-limits`` that a store counts. The other limits change how it works anyway.
-LIMITS_MET: Final = frozendict(
-    (name, f"met-{name}")
+LIMITS_MET: Final[Mapping[str, str]] = {
+    name: f"met-{name}"
     for name in ("memory-locks", "write-queue", "bandwidth", "compactions", "load-splits", "raft-cache")
-)
+}
 
 ROWS: Final = (
     ELECTIONS,
