@@ -113,15 +113,16 @@ test-beds: $(READY)
 
 # Most beds wait like the other tests with servers, so one pytest runs them together. The heavy ones keep a core busy.
 HEAVY := testbed(name='chromium') or testbed(name='qemu') or testbed(name='wheel')
+OMITTED = $(foreach bed,$(WITHOUT),and not testbed(name='$(bed)'))
 
 test-long-and-beds: $(READY)
 	@$(MAKE) -j1 --keep-going scripts long-others heavy-beds other-servers
 
 heavy-beds: $(READY)
-	$(LONG) -n 3 --dist loadgroup -m "$(HEAVY)"
+	$(LONG) -n 3 --dist loadgroup -m "($(HEAVY)) $(OMITTED)"
 
 other-servers: $(READY)
-	$(WITH_SERVERS) -m "servers and not ($(HEAVY))"
+	$(WITH_SERVERS) -m "servers and not ($(HEAVY)) $(OMITTED)"
 
 # It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/results.md#where-it-has-run.
 test-real: $(READY)
