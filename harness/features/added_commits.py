@@ -19,7 +19,7 @@ class AddedCommits(Feature):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.added_commits and spec.commit == MIXED and not spec.deep  # a deep run does the same itself
+        return spec.added_commits and spec.commit == MIXED
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         used = results.details_of(Coverage.name).get("modes", {})

@@ -35,8 +35,9 @@ def send(address: Address, order: LabOrder) -> Answer:
     """
     try:  # msgspec would write nan as null, which stands for the default
         body = json.dumps(msgspec.to_builtins(order), ensure_ascii=False, allow_nan=False).encode()
-    except (TypeError, ValueError) as error:
-        raise UsageError(f"an order takes only texts in Unicode, finite numbers, lists and tables: {error}") from None
+    except TypeError, ValueError:
+        name = order.__struct_config__.tag
+        raise UsageError(f"the order {name} takes only texts in Unicode, finite numbers, lists and tables") from None
     answer = _ask(address, "order", Answer, body)
     if answer.outcome == "refused":
         raise UsageError(answer.text)

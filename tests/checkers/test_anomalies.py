@@ -16,7 +16,7 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples"
 # Other terms with a hyphen in ``checkers/``. A new one belongs here, a new anomaly into the table.
 TERMS = {"batch-get", "client-go", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase",
          "one-phase-put", "own-order", "resolved-ts", "reverse-scan", "safe-point", "safe-ts", "safe-ts-get",
-         "tikv-client", "two-phase", "denied-swap", "change-leader"}  # fmt: skip
+         "tikv-client", "two-phase", "denied-swap", "change-leader", "no-client"}  # fmt: skip
 # These report no anomaly themselves. Their names are those of failures, of rules, and of shipped findings and steps.
 OTHER_NAMES = (
     "checkers/drill/",

@@ -8,6 +8,7 @@ import pytest
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from tests.compat.conftest import call
+from tests.compat.test_checks_with_records import changes
 
 
 @pytest.fixture
@@ -31,7 +32,7 @@ def test_a_lab_keeps_its_costs(files):
     [lab] = files.glob("runs/9445bb34/payments/*")
     stored = json.loads((lab / "results.json").read_text())["costs"]
     assert stored
-    assert call("check", lab, "--format", "json").json["costs"] == stored
+    assert changes(stored, call("check", lab, "--format", "json").json["costs"]) == []
 
 
 @pytest.mark.long

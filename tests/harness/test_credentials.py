@@ -207,7 +207,8 @@ def use_an_older_run(session, new):
     results = json.loads((new / "results.json").read_text()) | {"history_sha256": digest}
     (old / "results.json").write_text(json.dumps(results))
     assert has_mark((old / "history.jsonl").read_bytes())
-    session.run("shrunk", "shrink", old, "--save-scenario", session.made / "shrunk.toml", codes=(1,))
+    trusted = ("--target", spec["target"])  # an edited spec has no receipt
+    session.run("shrunk", "shrink", old, *trusted, "--save-scenario", session.made / "shrunk.toml", codes=(1,))
     url = f"http://me:{MARK}@127.0.0.1"
     spec |= {"target": url, "command": f"quorumquake run http --target {url}"}
     spec["description"]["service"] = url

@@ -349,7 +349,7 @@ def test_a_run_has_the_same_output_as_a_file(check, finished_run, tmp_path):
     code, [run, inside, alone] = check(finished_run, finished_run / "history.jsonl", bare)
     assert code == ExitCode.VALID
     assert [each["file"] for each in (run, inside)] == [str(finished_run), str(finished_run / "history.jsonl")]
-    of_a_run = {"cluster", "tested", "interrupted", "exceeds_assumptions", "reach", "run", "report"}
+    of_a_run = {"cluster", "tested", "interrupted", "exceeds_assumptions", "reach", "record_sizes", "run", "report"}
     assert set(run) == set(alone) | of_a_run
     assert run["kind"] == inside["kind"] == alone["kind"] == "bank"
     assert run["valid"] is inside["valid"] is alone["valid"] is True

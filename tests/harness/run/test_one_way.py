@@ -25,6 +25,8 @@ MAY_READ = (
     "harness/run/scenario.py:spec_to_repeat",
     "harness/cli/commands.py:_spec_for_replay",
     # A feature is made from a spec, and reads its own field.
+    "harness/drill/feature.py:Drill.join",
+    "harness/features/added_commits.py:AddedCommits.applies",
     "harness/features/asked_setup.py:AskedSetup._unmet_limits",
     "harness/features/extension.py:Extension.applies",
     "harness/features/known.py:",
@@ -39,7 +41,8 @@ MAY_READ = (
     # A run is described to the user.
     "harness/cli/run_printing.py:announce_load",
     "harness/campaigns/missing_faults.py:announce_left_out",
-    "harness/run/plan.py:used_client",
+    "harness/run/plan.py:unused_modes",
+    "harness/run/scenario.py:scenario_text",
     "harness/live/feature.py:Live._snapshot",
 )
 MAY_REPLACE = (
@@ -55,6 +58,8 @@ MAY_REPLACE = (
     "harness/lab/plan.py:lab_spec",
     "harness/run/credentials.py:",
     "harness/run/stored.py:check_under",
+    "harness/check/stored_run.py:read_spec",
+    "harness/run/stored_code.py:with_same_trust",
     # A spec is stored, or sent to the client processes.
     "harness/run/plan.py:plan_run",
     "harness/other_systems/sql.py:SqlDatabase.identify",

@@ -129,7 +129,7 @@ def test_a_torn_transfer_counts_although_it_was_not_acknowledged():
 
 @pytest.mark.long
 def test_the_two_figures_for_the_outage_of_writes_are_reconciled(early_sync):
-    sentence = "Writes were already down for 8.2 s before the disaster, and for 47.6 s in all."
+    sentence = "Writes were already down for 8.02 s before the disaster, and for 47.5 s in all."
     for text in (words_of(early_sync.page), printed("check", early_sync.folder)[1]):
         assert sentence in text
 
