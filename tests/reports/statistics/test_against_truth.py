@@ -132,8 +132,9 @@ def drawn_spec(seed, out):
             "payments", payments=draw.choice([10, 20]), **options, **draw.choice([{}, {"concurrency": 12}])
         )
     options |= {"rate": draw.choice([25, 40]), "concurrency": draw.choice([3, 10, 30])}
-    options |= {"epoch_size": 200} if seed % 6 == 4 else {}
-    return make_spec(draw.choice(["bank", "register", "set", "append"]), **options)
+    workload = draw.choice(["bank", "register", "set", "append"])
+    options |= {"epoch_size": 200} if seed % 6 == 4 and workload != "set" else {}  # a set has no epochs
+    return make_spec(workload, **options)
 
 
 @pytest.mark.long
