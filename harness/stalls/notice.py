@@ -1,4 +1,4 @@
-"""Tells the user that the run waits for a suspected stall, and for how long at most."""
+"""Reports that the run waits for a suspected stall, and for how long at most."""
 
 import math
 from collections.abc import Callable
