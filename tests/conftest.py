@@ -29,6 +29,7 @@ pytest_plugins = [
     "tests.support.standin.fixtures",
     "tests.support.sql.fixtures",
     "tests.support.hosts.fixtures",
+    "tests.support.virtual_clock",
 ]
 
 # Shells start background jobs with SIGINT ignored, and the programs that the tests interrupt would inherit this.
