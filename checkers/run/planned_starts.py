@@ -2,8 +2,8 @@
 
 Under a fixed rate, an operation waits if all clients are busy, and the harness drops those that fall due meanwhile.
 Latencies that leave these out hide an outage: that is coordinated omission. Only time in which all clients waited for
-the cluster counts, so a slow harness adds nothing. The gaps of ``--rate`` are random and not recorded; here they are
-even, so a wait is exact to about one gap.
+the cluster counts, so a slow harness adds nothing. An operation that began has its planned start in the history. The
+others fill the holes of that plan at even gaps.
 """
 
 from collections.abc import Sequence
@@ -12,30 +12,38 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, f_code
+from quorumquake.checkers.older_histories import guessed_dues
 from quorumquake.checkers.run.coverage import begin_of_final_phase
 from quorumquake.checkers.run.stats import clients_work
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.load_rate import LoadRate
-from quorumquake.harness.core.op import HEAL_ALL
+from quorumquake.harness.core.op import DUE, HEAL_ALL, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.history import History
 
 _AT_ONCE_NS: Final = 2 * MILLISECOND  # an operation that begins so soon after a client became free has waited for it
+_UNPLANNED: Final = -1  # the planned start of an operation that has none
+_ROUNDING: Final = 1e-6  # a sum of whole gaps may come out this much too low
 
 
 class Lane(NamedTuple):
-    """Client threads that get ``factor`` operations for each one of the rate."""
+    """Client threads that get ``factor`` operations for each one of the rate.
+
+    If ``is_even``, ``workloads/parts/fixed_rate.py`` plans them; otherwise ``stagger`` does, with random gaps.
+    """
 
     threads: Sequence[int]
     factor: float = 1.0
+    is_even: bool = False
 
 
 class Pace(NamedTuple):
-    """How a run planned its load, until ``limit_ns`` or longer. Without ``lanes``, it had no fixed rate."""
+    """How a run planned its load, from ``begin_ns`` to ``limit_ns`` or longer. Without ``lanes``, it had no rate."""
 
     limit_ns: int
     rate: LoadRate = LoadRate(None)
     lanes: Sequence[Lane] = ()
+    begin_ns: int = 0
 
 
 class Load(NamedTuple):
@@ -74,9 +82,10 @@ def load_of(history: History, pace: Pace, spans: Longs | None = None) -> Load:
     for lane in pace.lanes:
         own, occupying = (np.isin(of % threads, lane.threads) for of in (history.process[calls.invoked], spans[:, 2]))
         if own.any():
+            if busy := _Busy(spans[occupying], len(lane.threads)):
+                waits[own], dropped = _queue(history, calls.invoked[own], busy, pace, lane)
+                never_began += dropped.tolist()
             starts = history.time[calls.invoked[own]]
-            waits[own], dropped = _queue(starts, _Busy(spans[occupying], len(lane.threads)), pace, lane)
-            never_began += dropped
             due += lane.factor * _due_between(pace.rate, int(starts[0]), int(starts[-1]))
     return Load(calls, waits, np.array(never_began, np.int64), due)
 
@@ -96,35 +105,44 @@ class _Busy:
         is_full = np.cumsum(np.where(order < len(spans), -1, 1)) >= clients
         self._so_far = np.append(0, np.cumsum(np.diff(self._times) * is_full[:-1]))
 
-    def between(self, times: Longs) -> Longs:
-        """Return how much of that lies between each of these ascending times and the next."""
-        return np.diff(np.rint(np.interp(times, self._times, self._so_far)).astype(np.int64))
+    def __bool__(self) -> bool:
+        return bool(self._so_far[-1])
+
+    def between(self, begins: Longs, ends: Longs) -> Longs:
+        """Return how much of that lies between each begin and its end."""
+        before, after = (np.interp(times, self._times, self._so_far) for times in (begins, ends))
+        return np.rint(after - before).clip(min=0).astype(np.int64)
 
 
-def _queue(starts: Longs, busy: _Busy, pace: Pace, lane: Lane) -> tuple[Longs, list[int]]:
-    """Return the wait of each operation that began at ``starts``, and the waits of those that never began."""
-    times = np.append(starts, max(pace.limit_ns, int(starts[-1])))
-    blocked = busy.between(times)
-    waits = np.zeros(len(times), np.int64)
-    dropped: list[int] = []
-    due, follows = 0, -1  # the next planned start, if the operation at ``follows`` was behind the plan
-    for before in np.flatnonzero(blocked).tolist():
-        begin, start = int(times[before]), int(times[before + 1])
-        if not (rate := pace.rate.at(begin)):
-            continue
-        gap = max(round(SECOND / (rate * lane.factor)), 1)
-        freed = begin + int(blocked[before])
-        due = due if follows == before else begin + gap
-        is_last = before + 1 == len(starts)
-        has_waited = start - freed <= _AT_ONCE_NS or (freed - begin > 2 * gap and not is_last)
-        if due >= freed or not has_waited:
-            continue
-        if not is_last:
-            waits[before + 1], due = freed - due, due + gap
-        missed = range(due, freed if is_last else freed - gap, gap)  # the harness catches up on one operation
-        dropped += [freed - time for time in missed]
-        due, follows = due + len(missed) * gap, before + 1
-    return waits[:-1], dropped
+def _queue(history: History, invoked: Longs, busy: _Busy, pace: Pace, lane: Lane) -> tuple[Longs, Longs]:
+    """Return the wait of each of these operations, and the waits of those that never began."""
+    starts = history.time[invoked]
+    rates = np.array([pace.rate.at(time) for time in starts.tolist()], float)
+    gaps = np.rint(SECOND / (rates * lane.factor)).clip(min=1).astype(np.int64)
+    dues = np.array([_due_of(op, lane) for op in history.ops_at(invoked, shallow=True)])
+    if (dues == _UNPLANNED).all():
+        dues = guessed_dues(starts, gaps, busy.between(starts - _AT_ONCE_NS, starts) > 0)
+    is_planned = dues != _UNPLANNED
+    waits = busy.between(dues, starts) * is_planned
+    starts, gaps, dues = starts[is_planned], gaps[is_planned], dues[is_planned]
+
+    # The plan has a hole for each start, and for the end of the load. A client became free at that time.
+    freed, gaps = np.append(starts, max(pace.limit_ns, int(starts[-1]))), np.append(gaps, gaps[-1])
+    if lane.is_even:  # the oldest operations were dropped, so the hole precedes the one that began
+        begins, ends = np.append(0, dues), np.append(dues, freed[-1]) - gaps
+    else:  # the oldest began, and the plan went on at most one gap in the past
+        begins, ends = np.append(dues, max(dues[-1], starts[-1] - gaps[-1])), freed - gaps
+    begins = np.maximum(begins, pace.begin_ns - gaps)
+    so_far = np.floor(np.cumsum(busy.between(begins, ends) / gaps) + _ROUNDING).astype(np.int64)
+    hole = np.repeat(np.arange(len(freed)), np.diff(so_far, prepend=0))
+    later_ones = so_far[hole] - 1 - np.arange(len(hole))
+    return waits, busy.between(ends[hole] - later_ones * gaps[hole], freed[hole])
+
+
+def _due_of(op: Op, lane: Lane) -> int:
+    notes = op.value if lane.is_even else op.ext
+    due = notes.get(DUE) if isinstance(notes, dict) else None
+    return due if type(due) is int and 0 <= due <= op.time else _UNPLANNED
 
 
 def _due_between(rate: LoadRate, begin: int, end: int) -> float:

@@ -15,12 +15,13 @@ def pace_of(spec: RunSpec) -> Pace:
     """Return the planned rate of a run. ``--rate auto`` is only a ceiling, and written operations have no rate."""
     threads = range(spec.concurrency)
     rate = LoadRate(spec.first_rate, spec.rates)
-    if spec.operations is not None or (spec.has_auto_rate and not spec.payments):
+    if spec.first_rate is None or spec.operations is not None or (spec.has_auto_rate and not spec.payments):
         return Pace(spec.time_limit_ns)
     if not spec.payments:
         return Pace(spec.time_limit_ns, rate, [Lane(threads)])
     writers, readers = ([thread for thread in threads if is_reader(thread) == reads] for reads in (False, True))
-    return Pace(spec.time_limit_ns, rate, [Lane(writers), Lane(readers, 1 / WRITES_PER_READ)])
+    lanes = [Lane(writers, is_even=True), Lane(readers, 1 / WRITES_PER_READ, is_even=True)]
+    return Pace(spec.time_limit_ns, rate, lanes)
 
 
 def timing_in(history: History, pace: Pace) -> Timing:
@@ -33,6 +34,6 @@ def timing_in(history: History, pace: Pace) -> Timing:
     for row, end in zip(rows, [*(row.begin_ns for row in rows[1:]), pace.limit_ns], strict=False):
         part = history.part(row.number)
         spans = np.concatenate((spans[spans[:, 1] >= row.begin_ns], spans_of(part)))  # earlier ones keep clients busy
-        load = load_of(part, pace._replace(limit_ns=end), spans)
+        load = load_of(part, pace._replace(begin_ns=row.begin_ns, limit_ns=end), spans)
         total += timing_of(part, load, pace.limit_ns, rounded)
     return total

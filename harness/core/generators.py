@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeGuard
 
 from quorumquake.harness.core.interfaces import PENDING, Context, Generator, Pending
-from quorumquake.harness.core.op import FINAL, INFO, INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.op import DUE, FINAL, INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.planned import PlannedOp
 from quorumquake.harness.core.rng import Stream
 
@@ -233,10 +233,13 @@ def observed(generator: Generator, observe: Callable[[Op], None]) -> Generator:
     return _Observed(generator, observe)
 
 
-def stagger(generator: Generator, interval: int | Callable[[int], int], name: str = "stagger") -> Generator:
+def stagger(
+    generator: Generator, interval: int | Callable[[int], int], name: str = "stagger", *, note_due: bool = False
+) -> Generator:
     """Give one operation per ``interval`` nanoseconds on average, over all threads, with uniformly random gaps.
 
-    ``interval`` may be a function of the time. An interval of 0 means no pauses.
+    ``interval`` may be a function of the time. An interval of 0 means no pauses. With ``note_due``, each operation has
+    its planned start in ``ext``.
 
     Several in one test need different names, because the name selects the stream of random numbers.
     """
@@ -252,6 +255,8 @@ def stagger(generator: Generator, interval: int | Callable[[int], int], name: st
             return later(ctx, due)
         answer = generator.next(ctx)
         if is_taken(answer, ctx):
+            if note_due:
+                answer = answer.replace(ext={**(answer.ext or {}), DUE: due})
             # A timer that fires a little late does not lower the rate, and no burst follows an outage.
             mean = interval if isinstance(interval, int) else interval(ctx.time)
             due = max(due, ctx.time - mean) + stream.between(0, 2 * mean)

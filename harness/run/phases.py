@@ -82,7 +82,9 @@ def _final_phases(run: Run) -> list[Generator]:
 
 def _paced(load: Generator, rate: LoadRate, name: str) -> Generator:
     """Give the load to the clients at ``rate`` operations a second. ``name`` names the random stream."""
-    return stagger(clients(load), lambda now: round(SECOND / (rate.at(now) or math.inf)), name)
+    return stagger(
+        clients(load), lambda now: round(SECOND / (rate.at(now) or math.inf)), name, note_due=bool(rate.first)
+    )
 
 
 def readback(workload: ReadsBack, share: float, judge: Callable[[], tuple[Results, History]]) -> Generator:

@@ -15,7 +15,7 @@ import numpy as np
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Inspects
-from quorumquake.harness.core.op import FINAL, HEAL_ALL, READBACK
+from quorumquake.harness.core.op import DUE, FINAL, HEAL_ALL, READBACK
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import INVOKE_CODE
@@ -351,7 +351,7 @@ def operations_of(history: History, concurrency: int) -> dict[int, PlannedOp]:
     for index in np.flatnonzero((history.process >= 0) & (history.type == INVOKE_CODE)).tolist():
         op = history.op(index)
         if op.f != READBACK:
-            modes = {name: mode for name, mode in (op.ext or {}).items() if name != FINAL}
+            modes = {name: mode for name, mode in (op.ext or {}).items() if name not in (DUE, FINAL)}
             operations[index] = PlannedOp(op.time, int(op.process) % concurrency, op.f, op.value, modes)
     return operations
 

@@ -77,8 +77,8 @@ def test_a_latency_covers_all_planned_operations(prefix, limit, changes, verdict
 def test_a_figure_says_which_operations_it_covers():
     outcome = outcome_of(history_with(5000, FAIL, "unavailable"))
     why = judge_limit(GateLimit.read("p99 < 1m"), {"": [outcome]}).why
-    assert all(words in why for words in ("at least", "198 operations", "1 gave up", "47 never began"))
-    assert outcome.measures["unanswered"] == 48 / 198
+    assert all(words in why for words in ("at least", "199 operations", "1 gave up", "48 never began"))
+    assert outcome.measures["unanswered"] == 49 / 199
 
 
 @pytest.mark.parametrize(("changes", "verdict"), [({"idle_ms": 8000}, "unknown"), ({"took_ms": 8000}, "broken")])

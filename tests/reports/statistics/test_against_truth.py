@@ -1,7 +1,7 @@
 """Latencies, throughput and the share served of drawn runs, held against what the simulation really did.
 
 The truth does not come from the history. A tap notes what each client got and when, by the clock of the simulated
-cluster, and when the generator had planned each operation. ``QUORUMQUAKE_SEEDS=42`` draws 504 runs.
+cluster, and when the generator had planned each operation. ``QUORUMQUAKE_SEEDS=84`` draws 504 runs.
 """
 
 import inspect
@@ -55,6 +55,7 @@ class Truth:
     dues: dict[tuple[int, int], int] = field(default_factory=dict)  # by the start and the process
     never_began: list[float] = field(default_factory=list)
     next_due: int = 0
+    skipped: int = 0
 
     def tap(self, monkeypatch, gap):
         invoke = interpreter.GuardedClient.invoke
@@ -70,8 +71,8 @@ class Truth:
                 )
             return done
 
-        def stagger(generator, interval, name):
-            paced = generators.stagger(generator, interval, name)
+        def stagger(generator, interval, name, **options):
+            paced = generators.stagger(generator, interval, name, **options)
 
             def next_op(ctx):
                 due = inspect.getclosurevars(paced.next).nonlocals["due"]
@@ -89,7 +90,9 @@ class Truth:
             monkeypatch.setattr(phases, "stagger", stagger)
 
     def _drop(self, due, until, now, gap):
-        self.never_began += [now - due - gap * step for step in range(1, round((until - due) / gap) + 1)]
+        """The plan skips the time from ``due`` to ``until``. Each whole gap of all skipped time is one operation."""
+        number, self.skipped = divmod(self.skipped + max(until - due, 0), gap)
+        self.never_began += [now - until + gap * step for step in range(number)]
 
     def conclude(self, spec, gap):
         """Add what was due at the end. Payments are due on a grid, and wait at least until they are dropped."""
@@ -138,7 +141,7 @@ def drawn_spec(seed, out):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(12 * properties.SEEDS))
+@pytest.mark.parametrize("seed", sorted({*range(6 * properties.SEEDS), 126, 137}))  # in these two, few clients are free
 def test_each_published_figure_is_what_happened(seed, tmp_path, monkeypatch):
     spec, truth, kept = drawn_spec(seed, tmp_path), Truth(), []
     gap = round(SECOND / spec.rate) if spec.rate else 0
@@ -150,14 +153,14 @@ def test_each_published_figure_is_what_happened(seed, tmp_path, monkeypatch):
     planned = len(truth.load) + len(truth.never_began)
     gave_up = sum(not call.is_answered for call in truth.load)
 
-    # The gaps of a rate are random, and the figures take them as even. A long run rounds latencies by up to 1 %.
+    # Operations that never began have no times of their own. A long run rounds latencies by up to 1 %.
     ranks, seconds = 0.01 + (0.1 if truth.never_began else 0) * len(truth.never_began) / planned, 2 * gap / SECOND
     seconds = seconds if any(call.start > call.due for call in truth.load) else 0
     ranks = ranks if seconds or truth.never_began else 0
     for name, share in SHARES.items():
         least, basis = outcome.measures[name], outcome.bases[name]
         assert (basis.answered, basis.gave_up) == (len(truth.load) - gave_up, gave_up)
-        assert basis.never_began == pytest.approx(len(truth.never_began), abs=0.03 * planned)
+        assert basis.never_began == pytest.approx(len(truth.never_began), abs=2 + 0.005 * planned)
         lowest = truth.latency(share - ranks, lambda took: took or 0) * 0.99 - seconds
         highest = truth.latency(share + ranks, lambda took: math.inf if took is None else took) * 1.01 + seconds
         assert lowest <= least <= highest
@@ -175,7 +178,7 @@ def test_each_published_figure_is_what_happened(seed, tmp_path, monkeypatch):
     end = max(end, min(spec.time_limit_ns, max(call.end for call in truth.load)))
     successes = sum(call.is_ok and call.end <= end for call in truth.load)
     assert outcome.measures["throughput"] == pytest.approx(successes * SECOND / end, rel=0.01)
-    assert outcome.measures["unanswered"] == pytest.approx((gave_up + len(truth.never_began)) / planned, abs=0.03)
+    assert outcome.measures["unanswered"] == pytest.approx((gave_up + len(truth.never_began)) / planned, abs=0.01)
 
     folder = RunFolder(Path(outcome.folder))
     (stats,) = (it for it in json.loads(folder.results.read_text())["verdicts"] if it["checker"] == "stats")
@@ -187,3 +190,13 @@ def test_each_published_figure_is_what_happened(seed, tmp_path, monkeypatch):
     compared = _read_run(folder, spec, read_results(folder), "")
     assert compared.bases == {name: outcome.bases[name] for name in SHARES}
     assert all(compared.measures[name] == outcome.measures[name] for name in (*SHARES, "throughput"))
+
+
+@pytest.mark.long
+def test_few_clients_account_for_as_many_operations_as_many_clients_begin(tmp_path):
+    options = {"seed": 141, "nemesis": "none", "time_limit": LIMIT_S, "latency": 20, "rate": 40, "out": tmp_path}
+    few, many = (RunTrial(make_spec("append", concurrency=n, **options)).carry_out().bases["p99"] for n in (3, 60))
+    assert (many.never_began, many.gave_up, few.gave_up) == (0, 0, 0)
+    assert few.never_began > 100
+    chance = 3 * math.sqrt(few.never_began / 3)  # of the random gaps that only the second run has drawn
+    assert few.answered + few.never_began == pytest.approx(many.answered, abs=chance)
