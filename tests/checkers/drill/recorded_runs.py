@@ -1,13 +1,14 @@
 """Disasters that were recorded on a real TiKV, and ways to plant errors in them."""
 
-import json
+import functools
 import lzma
 import shutil
 from pathlib import Path
 
+import msgspec
+
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
-from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.run.stored import check_of
@@ -15,28 +16,34 @@ from quorumquake.harness.run.stored import check_of
 RECORDED = Path(__file__).with_name("recorded")
 
 
+@functools.cache
+def _text_of(name, file):
+    return lzma.decompress((RECORDED / name / f"{file}.jsonl.xz").read_bytes())
+
+
 class Recorded:
     """The ``ops`` of the history and the ``entries`` of drill.jsonl, which a test may change before ``check``."""
 
-    def __init__(self, name, folder):
+    def __init__(self, name, folder, *, has_incidents=True):
+        self.has_incidents = has_incidents  # they take longer than the verdict
         self.folder = folder / name
         shutil.copytree(RECORDED / name, self.folder, ignore=shutil.ignore_patterns("*.xz"))
         self.ops, self.entries = (
-            [
-                json.loads(line)
-                for line in lzma.decompress((RECORDED / name / f"{file}.jsonl.xz").read_bytes()).splitlines()
-            ]
-            for file in ("history", "drill")
+            msgspec.json.Decoder().decode_lines(_text_of(name, file)) for file in ("history", "drill")
         )
 
     def write(self):
         for file, lines in (("history", self.ops), ("drill", self.entries)):
-            (self.folder / f"{file}.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+            (self.folder / f"{file}.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(lines))
         return self.folder
 
     def check(self):
         folder = RunFolder(self.write())
-        self.results, _ = check_run(check_of(read_spec(folder)), folder)
+        check = check_of(read_spec(folder))
+        history = history_of(check, folder)
+        self.results = check.history(history, folder)
+        if self.has_incidents:
+            self.results = check.diagnose(self.results, history, folder)
         table = table_of(self.results)
         self.row = table and table.rows[0]
         return self.results.valid, sorted(self.results.anomaly_names())
@@ -59,12 +66,18 @@ class Recorded:
         ends = (op for op in self.ops if op["f"] == "transfer" and op["type"] == outcome)
         return [op for op in ends if op["value"]["from"] % 2 == parity]
 
-    def is_found(self, transfer):
-        return any(entry[1] == transfer["value"]["id"] for page in self.pages for entry in page["evidence"])
+    def _found(self):
+        return {entry[1] for page in self.pages for entry in page["evidence"]}
+
+    def missing(self, outcome="ok"):
+        """Return the transfers from before the disaster that the audit has not found."""
+        found = self._found()
+        return [transfer for transfer in self.transfers(outcome) if transfer["value"]["id"] not in found]
 
     def kept(self):
         """Return the acknowledged transfers from before the disaster that the audit has found."""
-        return [transfer for transfer in self.transfers() if self.is_found(transfer)]
+        found = self._found()
+        return [transfer for transfer in self.transfers() if transfer["value"]["id"] in found]
 
     def _halves(self, transfer, sides):
         value = transfer["value"]

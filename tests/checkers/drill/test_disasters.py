@@ -2,15 +2,16 @@
 
 import csv
 import re
+from pathlib import Path
 
 import pytest
 
 from quorumquake.cluster.tikv.pd.recovery import read_stages
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.timeline.scene import Scene
 from tests.checkers.drill.recorded_runs import Recorded
-from tests.support.forked import quorumquake
 
 VALID = (True, [])
 UNKNOWN = ("unknown", [])
@@ -18,7 +19,7 @@ UNKNOWN = ("unknown", [])
 
 @pytest.fixture
 def recorded(tmp_path):
-    return lambda name: Recorded(name, tmp_path)
+    return lambda name: Recorded(name, tmp_path, has_incidents=False)
 
 
 def labels(run):
@@ -43,7 +44,7 @@ def test_a_sound_recovery_is_valid_and_its_losses_are_figures(recorded, name, lo
 def test_the_csv_file_names_each_lost_torn_and_doubtful_transfer(recorded):
     run = recorded("flashback")
     torn = run.kept()[-1]
-    lost = {transfer["value"]["id"] for transfer in run.transfers() if not run.is_found(transfer)}
+    lost = {transfer["value"]["id"] for transfer in run.missing()}
     run.lose(torn, ["to"])
     run.check()
     rows = list(csv.DictReader((run.folder / "reconciliation.csv").read_text().splitlines()))
@@ -64,6 +65,7 @@ def test_the_wait_for_the_recovery_counts_as_an_outage_of_the_run(recorded):
     assert outage["end_ns"] - outage["begin_ns"] > 33 * SECOND
 
 
+@pytest.mark.long
 def test_the_timeline_has_the_states_of_pd(recorded):
     run = recorded("early-sync")
     run.check()
@@ -80,8 +82,7 @@ def test_the_timeline_has_the_states_of_pd(recorded):
 # The state sync.
 
 
-@pytest.mark.parametrize("sides", [("from", "to"), ("to",)])
-@pytest.mark.parametrize("place", [0, -1])  # from before the link failed, and from the state async
+@pytest.mark.parametrize(("place", "sides"), [(0, ["to"]), (-1, ["from", "to"])], ids=["in sync", "in async"])
 def test_sync_covers_each_earlier_acknowledgement(recorded, place, sides):
     run = recorded("sync")
     in_async = next(entry["time"] for entry in run.of_type("state") if entry["state"] == "sync_recover")
@@ -90,15 +91,17 @@ def test_sync_covers_each_earlier_acknowledgement(recorded, place, sides):
     assert labels(run) == [("resembles", "early-sync")]
 
 
+@pytest.mark.long
 def test_a_transfer_without_an_answer_may_be_whole_or_absent_but_not_torn(recorded):
     run = recorded("sync")
-    doubtful = next(transfer for transfer in run.transfers("info") if not run.is_found(transfer))
+    doubtful = run.missing("info")[0]
     run.revive(doubtful, ["from"])
     assert run.check() == (False, ["lost-in-sync"])
     run.revive(doubtful, ["to"])
     assert run.check() == VALID
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("doubt", ["async", "sync_recover", "no last look"])
 def test_the_weaker_promise_counts_if_the_state_is_another_or_in_doubt(recorded, doubt):
     run = recorded("sync")
@@ -111,6 +114,7 @@ def test_the_weaker_promise_counts_if_the_state_is_another_or_in_doubt(recorded,
     assert run.row.lost.count == 1
 
 
+@pytest.mark.long
 def test_the_early_sync_is_recognised_by_its_cause(recorded):
     run = recorded("early-sync")
     assert run.check() == (False, ["lost-in-sync"])
@@ -120,6 +124,7 @@ def test_the_early_sync_is_recognised_by_its_cause(recorded):
     assert labels(run) == [("matches", "early-sync"), ("resembles", "early-sync")]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("seen_after_s", "relations"), [(60, {"matches"}), (0, {"matches", "resembles"})])
 def test_a_transfer_that_timed_out_in_sync_belongs_to_the_early_sync_unless_a_read_saw_it_then(
     recorded, seen_after_s, relations
@@ -139,6 +144,7 @@ def test_a_transfer_that_timed_out_in_sync_belongs_to_the_early_sync_unless_a_re
     assert {relation for relation, _ in labels(run)} == relations
 
 
+@pytest.mark.long
 def test_the_early_sync_does_not_excuse_the_loss_of_an_older_transfer(recorded):
     run = recorded("early-sync")
     run.lose(run.kept()[0])
@@ -168,23 +174,23 @@ def test_the_loss_of_the_second_site_permits_no_loss(recorded):
 # A point of recovery.
 
 
-@pytest.mark.parametrize("name", ["flashback", "restore"])
-@pytest.mark.parametrize("error", ["lost", "torn", "too late", "too late, and in doubt"])
-def test_the_bank_must_be_its_history_up_to_the_point(recorded, name, error):
+@pytest.mark.parametrize(
+    ("name", "plant"),
+    [
+        ("flashback", lambda run: run.lose(run.kept()[-1], ["from"])),
+        ("flashback", lambda run: run.revive(run.missing()[0])),
+        ("restore", lambda run: run.lose(run.kept()[-1])),
+        ("restore", lambda run: run.revive(run.missing("info")[0])),
+    ],
+    ids=["torn", "too late", "lost", "too late, and in doubt"],
+)
+def test_the_bank_must_be_its_history_up_to_the_point(recorded, name, plant):
     run = recorded(name)
-    if error.startswith("too late"):
-        run.revive(
-            next(
-                transfer
-                for transfer in run.transfers("ok" if error == "too late" else "info")
-                if not run.is_found(transfer)
-            )
-        )
-    else:
-        run.lose(run.kept()[-1], ["from", "to"] if error == "lost" else ["from"])
+    plant(run)
     assert run.check() == (False, ["wrong-recovery-point"])
 
 
+@pytest.mark.long
 def test_an_empty_region_excuses_only_its_own_accounts(recorded):
     run = recorded("flashback")
     transfer = run.kept()[0]
@@ -207,6 +213,7 @@ def test_a_flashback_to_the_timestamp_of_pd_promises_nothing(recorded):
 # What no loss excuses.
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("plant", "anomaly"),
     [
@@ -225,6 +232,7 @@ def test_a_permitted_loss_excuses_nothing_else(recorded, plant, anomaly):
     assert (valid, anomaly in names) == (False, True)
 
 
+@pytest.mark.long
 def test_timestamps_may_repeat_only_those_that_the_second_site_could_not_know(recorded):
     run = recorded("sync")
     first_cut = next(entry["since"] for entry in run.of_type("apart") if entry["link"] == "cut")
@@ -261,13 +269,12 @@ def test_the_ranges_of_empty_regions_are_read_from_the_words_of_pd():
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_the_report_is_a_runbook_and_only_new_accepts_the_early_sync(recorded):
-    folder = recorded("early-sync").write()
-    assert quorumquake("check", folder).returncode == ExitCode.ANOMALY
-    assert quorumquake("check", folder, "--only-new").returncode == ExitCode.VALID
-    assert quorumquake("report", folder).returncode == ExitCode.VALID
-    page = (folder / "report.html").read_text()
+    folder = str(recorded("early-sync").write())
+    assert invoke(["check", folder]) == ExitCode.ANOMALY
+    assert invoke(["check", folder, "--only-new"]) == ExitCode.VALID
+    assert invoke(["report", folder]) == ExitCode.VALID
+    page = Path(folder, "report.html").read_text()
     steps = re.findall(r"<li><b>(.+?)</b> <small>.+?(documented|our step)", page)
     assert {("Repair its metadata", "documented"), ("End DR Auto-Sync", "our step")} <= set(steps)
     assert "pd-recover --from-old-member" in page

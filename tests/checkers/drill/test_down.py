@@ -81,6 +81,7 @@ WAYS = ["retries", "hangs", "fails"]
 OUTAGES = st.tuples(st.sampled_from([FIRST, SECOND_REGION, range(6), EVERY]), st.floats(0, 15), st.floats(0.1, 15))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(600))
 @given(
     drawn=st.lists(OUTAGES, max_size=3),

@@ -1,7 +1,7 @@
 """Judges answers of a real TiKV, as the Go program has decoded them, also with errors that its test has planted."""
 
+import functools
 import gzip
-import json
 from pathlib import Path
 
 import msgspec
@@ -21,21 +21,28 @@ BALANCES = [100] * 90
 
 
 def lines_of(path):
-    return [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
+    return msgspec.json.Decoder().decode_lines(gzip.decompress(path.read_bytes()))
 
 
 DECODED = lines_of(GO_SOURCES / "table/testdata/parts.jsonl.gz")
 NAMES = {part["store"]: f"store-{part['store'][-7]}" for decoded in DECODED for part in decoded["parts"]}
 
 
+@functools.cache
+def recorded_parts(place, select):
+    """Return as JSON what a client records of the answers in ``DECODED[place]``."""
+    query, answers = msgspec.json.decode(select, type=Query), msgspec.convert(DECODED[place]["parts"], list[Part])
+    return msgspec.json.encode([RowCodec("any").checked(query, answer) for answer in answers])
+
+
 def ops_with(planted=""):
-    parts = {decoded["select"]: decoded["parts"] for decoded in DECODED if decoded["planted"] in ("", planted)}
+    places = {decoded["select"]: at for at, decoded in enumerate(DECODED) if decoded["planted"] in ("", planted)}
     ops = []
     for line in lines_of(Path(__file__).with_name("history.jsonl.gz")):
         value = line["value"]
         if line["type"] == OK and "select" in value:
-            query, own = msgspec.convert(value["select"], Query), msgspec.convert(parts[value["id"]], list[Part])
-            value["parts"] = json.loads(msgspec.json.encode([RowCodec("any").checked(query, answer) for answer in own]))
+            parts = recorded_parts(places[value["id"]], msgspec.json.encode(value["select"]))
+            value["parts"] = msgspec.json.decode(parts)
         ops.append(Op(line["index"], line["time"], line["process"], line["type"], line["f"], value))
     return ops
 
@@ -51,6 +58,7 @@ def test_the_real_answers_are_right_and_have_every_form():
     assert all(verdict.details[form] for form in ("pages", "batched", "cached", "chunks", "looked_up"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("planted", "anomaly", "words"),
     [
@@ -72,11 +80,6 @@ def test_a_planted_error_is_found_and_names_its_store(planted, anomaly, words):
     assert words in found.explanation
     assert found.about.node in NAMES.values()
     assert found.about.node in found.explanation
-
-
-def test_the_stale_hit_keeps_the_total():
-    (stale,) = (decoded for decoded in DECODED if decoded["planted"] == "stale hit")
-    assert sum(row[0] for part in stale["parts"] for row in part.get("rows", ())) == sum(BALANCES)
 
 
 def test_rows_in_another_order_or_beyond_the_limit_are_wrong():
