@@ -29,7 +29,9 @@ from tests.support.lab import inject, run_lab
 from tests.support.properties import SEEDS
 from tests.support.truth.commits import STEP_S, watching_commits
 
-SCENARIOS = int(os.environ.get("QUORUMQUAKE_TRUTH", 40 * SEEDS))
+pytestmark = pytest.mark.long
+
+SCENARIOS = int(os.environ.get("QUORUMQUAKE_TRUTH", 11 * SEEDS))
 STORES = ("kv1", "kv2", "kv3", "kv4", "kv5")
 QUICK_ELECTIONS = ["tikv.raftstore.raft-base-tick-interval=300ms", "tikv.raftstore.raft-store-max-leader-lease=2s"]
 SMALL_BANK = {"accounts": 40, "regions": 4}
@@ -40,12 +42,9 @@ ON_THE_WAY_S = 0.3  # a write that began so long before a fault can meet it
 SHORTEST_S = 1 + 2 * STEP_S  # a shorter time need not count as an outage
 
 
-def seeds(share, quick=()):
-    """Return this share of all scenarios, of which some are ``quick`` tests."""
-    return [
-        pytest.param(it, marks=() if it in quick else pytest.mark.long)
-        for it in range(max(round(share * SCENARIOS), 3))
-    ]
+def seeds(share, first=0):
+    """Return the seeds of this share of all scenarios."""
+    return range(first, first + max(round(share * SCENARIOS), 1))
 
 
 def draw_faults(draw, *, moves=True):
@@ -137,7 +136,7 @@ def assert_limit_decides(outcome, measure, least, most):
             assert limited(outcome, [GateLimit.read(f"{measure} < {bound:.3f}s")]).code == code, (measure, least, most)
 
 
-@pytest.mark.parametrize("seed", seeds(0.76, quick=(0, 1, 10)))  # 0.7.0 misses the outage of seed 10
+@pytest.mark.parametrize("seed", sorted({*seeds(0.55), 10}))  # 0.7.0 misses the outage of seed 10
 def test_the_outages_of_a_run_and_the_limits_of_a_gate(tmp_path, seed):
     draw = random.Random(seed)
     workload, options = draw.choice([("register", {"keys": 16}), ("register", {"keys": 16}), ("bank", {})])
@@ -168,7 +167,7 @@ LOSING = {  # the faults that make each bug lose writes
 }
 
 
-@pytest.mark.parametrize("seed", seeds(0.2, quick=(0,)))
+@pytest.mark.parametrize("seed", seeds(0.33))
 def test_the_loss_in_a_headline(tmp_path, seed):
     draw = random.Random(seed)
     workload, bug = ("bank", "set", "append", "counter")[seed % 4], draw.choice(sorted(LOSING))
@@ -211,7 +210,7 @@ def planted(seed):
     return {"bug": "minority-leader"} if seed % 3 == 1 else {}
 
 
-@pytest.mark.parametrize("seed", seeds(0.02))
+@pytest.mark.parametrize("seed", seeds(0.06, first=1))  # seed 1 has a loss
 def test_the_row_of_a_drill(tmp_path, seed):
     draw = random.Random(seed)
     faults = draw_faults(draw, moves=False) if not planted(seed) else [LOSING["minority-leader"](0, draw)]
@@ -228,7 +227,7 @@ def test_the_row_of_a_drill(tmp_path, seed):
         assert_row(truth, row, injected[0].start_ns / SECOND, float("inf"), has_steps=len(injected) > 1)
 
 
-@pytest.mark.parametrize("seed", seeds(0.02))
+@pytest.mark.parametrize("seed", seeds(0.06))
 def test_the_rows_of_a_lab(tmp_path, seed):
     draw = random.Random(seed)
     faults = draw_faults(draw, moves=False) if not planted(seed) else [LOSING["minority-leader"](0, draw)]

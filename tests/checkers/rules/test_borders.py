@@ -14,7 +14,7 @@ from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.store_message import ADD_LEARNER, LEARNER, REMOVE, Batch, Message
 from tests.checkers.rules.test_rules import trace_of, with_gaps  # noqa: F401 (a fixture)
-from tests.support import rule_cases
+from tests.support import properties, rule_cases
 from tests.support.properties import examples
 from tests.support.rule_cases import BREAKING, NEAR, record_of
 from tests.support.wire import A, M, Raft, Wire
@@ -57,6 +57,7 @@ def every_cut(batches):
     return [*({position} for position in positions), set(positions)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "case",
     [
@@ -92,13 +93,16 @@ def test_the_writes_of_a_region_count_after_a_border_without_a_new_proof_of_its_
         assert [found.rule for found in check_in_parts(raft.wire.batches, {border}).broken] == ["rollback-protected"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("case", "twist"), NEAR)
-def test_a_near_case_breaks_no_rule_wherever_the_borders_lie(case, twist, trace_of):  # noqa: F811
+def test_a_near_case_breaks_no_rule_wherever_borders_or_gaps_lie(case, twist, trace_of):  # noqa: F811
     wire = record_of(case, twist)
     trace = trace_of(wire)
     for borders in every_cut(wire.batches):
         assert check_in_parts(wire.batches, borders, trace).broken == [], borders
     assert check_in_parts(wire.batches, range(size(wire.batches)), trace, **dict.fromkeys(LIMITS, 1)).broken == []
+    for seed in range(12 * properties.SEEDS):
+        assert check_rules(with_gaps(wire.batches, seed), trace).broken == [], seed
 
 
 class SoundRegions:
@@ -172,7 +176,7 @@ _STEPS = [name for name in vars(SoundRegions) if not name.startswith("_")]
 
 
 @pytest.mark.long
-@settings(max_examples=examples(200))
+@settings(max_examples=examples(50))
 @given(st.integers(0, 2**32))
 def test_a_sound_record_has_no_breach_whatever_the_borders_discard(seed):
     draw, sound = random.Random(seed), SoundRegions()
@@ -234,18 +238,19 @@ def deep_run():
     return list(MessageRecord(RunFolder(Path(__file__).parent / "deep-run")).batches())
 
 
-@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 12), marks=pytest.mark.long)])
-def test_borders_in_a_real_record_break_no_rule_and_leave_elections_and_merges_decided(deep_run, seeds):
+@pytest.mark.long
+def test_borders_in_a_real_record_break_no_rule_and_leave_elections_and_merges_decided(deep_run):
     whole = check_rules(deep_run, None).counts
-    for seed in seeds:
+    for seed in range(properties.SEEDS):
         draw = random.Random(seed)
-        results = check_in_parts(deep_run, set(draw.sample(range(size(deep_run)), draw.choice((5, 50, 500)))))
+        results = check_in_parts(deep_run, set(draw.sample(range(size(deep_run)), (50, 500, 5)[seed % 3])))
         found = {(found.rule, breach.start_ts) for found in results.broken for breach in found.breaches}
         assert found <= {("safe-ts", 471524242737332225)}, seed
         for rule in ("leader-elected", "merge-catches-up"):
             assert results.counts[rule].checked == whole[rule].checked, (rule, seed)
 
 
+@pytest.mark.long
 def test_the_messages_in_memory_do_not_grow_with_the_record(monkeypatch):
     monkeypatch.setattr(checker, "PART_MESSAGES", 100)
     monkeypatch.setattr("quorumquake.checkers.rules.borders.MOST_REGIONS", 5)

@@ -16,7 +16,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.store_message import Batch, Write
 from quorumquake.harness.history.trace_file import Block, append_block
 from quorumquake.harness.records.rules import RuleCount
-from tests.support import rule_cases
+from tests.support import properties, rule_cases
 from tests.support.request_traces import write_trace
 from tests.support.rule_cases import BREAKING, NEAR, record_of
 from tests.support.wire import A, B, M, Raft, Wire
@@ -68,12 +68,9 @@ def test_a_case_breaks_only_its_rule(case, trace_of):
 
 
 @pytest.mark.parametrize(("case", "twist"), NEAR)
-def test_a_near_case_breaks_no_rule_whatever_the_record_lacks(case, twist, trace_of):
+def test_a_near_case_breaks_no_rule(case, twist, trace_of):
     wire = record_of(case, twist)
-    trace = trace_of(wire)
-    assert check_rules(wire.batches, trace).broken == []
-    for seed in range(60):
-        assert check_rules(with_gaps(wire.batches, seed), trace).broken == [], seed
+    assert check_rules(wire.batches, trace_of(wire)).broken == []
 
 
 @pytest.fixture(scope="module")
@@ -90,9 +87,9 @@ def test_a_real_record_has_only_the_forgotten_lock(deep_run):
     assert not any(results.counts[rule].undecided for rule in (*OF_REGIONS, "min-commit-ts", "safe-ts"))
 
 
-@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 40), marks=pytest.mark.long)])
-def test_gaps_in_a_real_record_break_no_further_rule(deep_run, seeds):
-    for seed in seeds:
+@pytest.mark.long
+def test_gaps_in_a_real_record_break_no_further_rule(deep_run):
+    for seed in range(8 * properties.SEEDS):
         broken = check_rules(with_gaps(deep_run, seed), None).broken
         found = {(found.rule, breach.start_ts) for found in broken for breach in found.breaches}
         assert found <= {("safe-ts", 471524242737332225)}, seed

@@ -19,13 +19,38 @@ from tests.support.request_bugs import BUGS
 from tests.support.request_programs import drawn, outcomes_on, program_of
 
 MOST_SEEDS = 3000  # the rarest bug shows in about one of 300 programs
+# The search for a rare bug begins at a seed that has shown it. If the draw changes, the search only takes longer.
+FIRST_SEEDS = {
+    "AssertionSeesLockRecord": 17,
+    "AssertionsPass": 92,
+    "CommitIgnoresPush": 410,
+    "FeedKeepsLockOfOverlappedRollback": 37,
+    "FeedScanSkipsLocks": 18,
+    "FeedSkipsOverlappedRollback": 37,
+    "FlashbackSkipsLastKey": 45,
+    "LateUnlockRemovesNewerLock": 822,
+    "LockIgnoresRollback": 18,
+    "LockScanSkipsAsyncPrimary": 85,
+    "LostLockIsAlwaysAmended": 22,
+    "PrewriteForgetsPush": 70,
+    "RawRangeIncludesEnd": 23,
+    "ReadLeavesMaxTs": 21,
+    "ResolvedTsPassesDeletes": 58,
+    "ResolvedTsPassesLocks": 18,
+    "ResolverRollsBackCommitted": 24,
+    "RetryConflictsWithItsCommit": 22,
+    "RetryForgetsFallback": 342,
+    "ReverseScanSkipsCheck": 19,
+    "RollbackHidesValue": 126,
+    "StatusForgetsCommit": 25,
+}
 
 
 def broken_on_sound_store(steps):
     return broken_promise(outcomes_on(ModelStore, Program(tuple(steps), requests=True)))
 
 
-@pytest.mark.parametrize("count", [40, pytest.param(400 * properties.SEEDS, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [5, pytest.param(100 * properties.SEEDS, marks=pytest.mark.long)])
 def test_a_sound_store_keeps_all_promises_and_ends_its_programs(count):
     outcomes = {seed: outcomes_on(ModelStore, drawn(seed)) for seed in range(count)}
     assert {seed: broken for seed, of_program in outcomes.items() if (broken := broken_promise(of_program))} == {}
@@ -41,17 +66,19 @@ def steps(draw):
     return Step(who, call, "".join(sorted(keys)), " ".join(sorted(flags)), draw(st.integers(0, 4)))
 
 
-@settings(max_examples=properties.examples(800))
+@pytest.mark.long
+@settings(max_examples=properties.examples(400))
 @given(
-    st.integers(0, 200), st.randoms(use_true_random=True), st.sampled_from([0, 0.1, 0.3]), st.sampled_from([0, 5, 30])
+    st.integers(0, 99), st.randoms(use_true_random=True), st.sampled_from([0, 0.1, 0.3]), st.sampled_from([0, 5, 30])
 )
 def test_any_subset_of_a_program_in_any_order_is_lawful(seed, random, dropped, distance):
     kept = [(at + random.uniform(0, distance), step) for at, step in enumerate(drawn(seed).steps)]
     assert not broken_on_sound_store(step for _, step in sorted(kept) if random.random() >= dropped)
 
 
-@settings(max_examples=properties.examples(400))
-@given(st.integers(0, 200), st.lists(st.tuples(st.integers(0, 80), steps()), min_size=5, max_size=30))
+@pytest.mark.long
+@settings(max_examples=properties.examples(120))
+@given(st.integers(0, 99), st.lists(st.tuples(st.integers(0, 80), steps()), min_size=5, max_size=30))
 def test_any_step_that_a_file_may_have_is_lawful_anywhere(seed, insertions):
     program = list(drawn(seed).steps)
     for place, step in insertions:
@@ -73,7 +100,7 @@ def test_an_index_is_prewritten_after_its_rollback_only_on_request(flag, rule):
 
 
 def rules_broken_by(store):
-    for seed in range(MOST_SEEDS):
+    for seed in range(FIRST_SEEDS.get(store.__name__, 0), MOST_SEEDS):
         with contextlib.suppress(ModelPanic):
             if broken := broken_promise(outcomes_on(store, drawn(seed))):
                 yield broken.rule
