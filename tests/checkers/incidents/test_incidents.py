@@ -7,10 +7,10 @@ import pytest
 
 from quorumquake.checkers.incidents import diagnosis
 from quorumquake.harness.check.files import judge_file
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.reports.run.details import file_text
 from quorumquake.reports.run.results_json import results_json
-from tests.support.forked import quorumquake
 
 SECOND = 10**9
 
@@ -108,20 +108,25 @@ def test_a_hostile_node_stays_text(judged):
 
 
 @pytest.mark.long
-def test_the_terminal_junit_and_the_summary_of_a_gate_begin_with_the_same_sentence(tmp_path):
+def test_the_terminal_junit_and_the_summary_of_a_gate_begin_with_the_same_sentence(tmp_path, monkeypatch, capsys):
     options = "[options]\ncluster = 'sim'\nbug = 'drop-secondary'\ntime-limit = '4s'\n"
     (tmp_path / "gate.toml").write_text(f"workloads = ['bank']\nnemesis = ['none']\nseeds = '1'\n{options}")
-    github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(tmp_path / "summary.md")}
-    gate = quorumquake("gate", "gate.toml", "--junit", "junit.xml", cwd=tmp_path, **github)
+    monkeypatch.chdir(tmp_path)
+    with monkeypatch.context() as github:
+        github.setenv("GITHUB_ACTIONS", "true")
+        github.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+        invoke(["gate", "gate.toml", "--junit", "junit.xml"])
     run = tmp_path / "runs" / "latest"
     stored = json.loads((run / "results.json").read_text())
     first = f"Anomaly found on a simulated cluster: {stored.pop('incidents')[0]['sentence'].removesuffix('.')}"
     assert "acknowledged transfer" in first
-    assert f"seed 1: {first}" in " ".join(gate.stdout.split())
+    assert f"seed 1: {first}" in " ".join(capsys.readouterr().out.split())
     assert ET.parse(tmp_path / "junit.xml").find("testcase/failure").get("message") == first
     assert f"| anomaly | {first}" in (tmp_path / "summary.md").read_text()
 
     (run / "results.json").write_text(json.dumps(stored))  # as an earlier release wrote it
-    quorumquake("report", run)
+    invoke(["report", str(run)])
     assert first in (run / "report.html").read_text()
-    assert " ".join(quorumquake("check", run).stdout.split()).startswith(first)
+    capsys.readouterr()
+    invoke(["check", str(run)])
+    assert " ".join(capsys.readouterr().out.split()).startswith(first)

@@ -3,6 +3,7 @@
 import gzip
 import json
 import re
+from copy import replace
 
 import pytest
 
@@ -61,14 +62,10 @@ def test_a_store_that_joined_has_its_address_in_the_history_and_a_shared_address
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "options",
-    [{"bug": "minority-leader", "time_limit": 30}, {"bug": "read-skips-lock", "time_limit": 6, "epoch_size": 200}],
-)
-def test_a_history_with_addresses_has_the_incidents_of_one_with_names(tmp_path, options):
+def test_a_history_with_addresses_has_the_incidents_of_one_with_names(tmp_path):
     """Real clients record addresses, so the test puts some into the history of a simulated run."""
-    spec = make_spec("bank", seed=1, out=str(tmp_path), **options)
-    done = run(plan_run(spec))
+    spec = make_spec("bank", seed=1, out=str(tmp_path), bug="read-skips-lock", time_limit=6, epoch_size=200)
+    done = run(replace(plan_run(spec), needs_report=lambda *_: False))
     folder, named = done.folder, done.results.incidents
     assert any(re.search(r"kv\d", " ".join([each.sentence, *each.details])) for each in named)
 

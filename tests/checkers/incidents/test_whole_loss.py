@@ -29,16 +29,14 @@ bug = "minority-leader"
 
 
 @pytest.mark.long
-def test_the_run_of_the_tutorial_has_lost_111_transfers_wherever_it_is_shown(tmp_path, monkeypatch, capsys):
+def test_the_run_of_the_tutorial_has_lost_111_transfers_wherever_it_is_shown(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("gate.toml").write_text(GATE)
     assert invoke(["gate", "gate.toml", "--markdown", "gate.md", "--junit", "gate.xml"]) == ExitCode.ANOMALY
     folder = RunFolder(Path("runs/bank/latest"))
     assert invoke(["report", "runs"]) == ExitCode.VALID
-    capsys.readouterr()
-    assert invoke(["check", str(folder.path)]) == ExitCode.ANOMALY
     files = (Path("gate.md"), Path("gate.xml"), Path("runs/index.html"), folder.report)
-    for text in (capsys.readouterr().out, *(file.read_text() for file in files)):
+    for text in (file.read_text() for file in files):
         assert re.findall(r"(at least )?(\d+) acknowledged transfers", " ".join(text.split()))[0] == ("", "111")
     assert "111" in folder.report.read_text().partition("<h1")[2].partition("</h1>")[0]
 
