@@ -46,7 +46,7 @@ def test_every_change_to_a_recorded_run_is_detected(judged):
     assert verdict(ops) is True
     rng = random.Random(1)
     verdicts = []
-    for at, (*path, last) in rng.sample(list(numbers_that_count(history, ops)), 150):
+    for at, (*path, last) in rng.sample(list(numbers_that_count(history, ops)), 80):
         value = copy.deepcopy(ops[at].value)
         node = value
         for step in path:

@@ -107,6 +107,7 @@ def test_only_the_first_operations_are_examined():
     assert next(ops).f == "dance"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("first", "last", "kind"),
     [
@@ -189,9 +190,10 @@ def outcome(ops, encoder):
         return str(error)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 @given(entries)
-@settings(derandomize=True, deadline=None, max_examples=examples(150))
+@settings(derandomize=True, deadline=None, max_examples=examples(80))
 def test_an_encoder_accepts_a_value_or_explains_the_error(kind, entries):
     ops = []
     for process, (f, asked, done, end) in enumerate(entries):

@@ -120,6 +120,7 @@ def places(value, path=()):
         yield from places(inner, (*path, step))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(st.data(), st.sampled_from(sorted(KINDS)))
 def test_no_value_crashes_a_checker(tmp_path_factory, data, kind):

@@ -93,6 +93,7 @@ def test_malformed_reads_are_errors(value):
 balances = st.dictionaries(st.sampled_from("abc"), st.none() | st.integers(-2, 3), min_size=1)
 
 
+@pytest.mark.long
 @given(st.lists(balances, min_size=1, max_size=8))
 @settings(derandomize=True, deadline=None)
 def test_verdicts_agree_with_the_definition(reads):

@@ -85,6 +85,7 @@ def has_a_starting_state(ops, models):
     return not starts or bool(set.intersection(*starts))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(small_banks())
 def test_small_histories_agree_with_brute_force(ops):
@@ -92,6 +93,7 @@ def test_small_histories_agree_with_brute_force(ops):
         assert (judge(ops, *models).valid is not False) is has_a_starting_state(ops, models)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(40), derandomize=True, deadline=None)
 @given(st.integers(0, 10**6), st.integers(20, 80), st.integers(2, 8), st.tuples(*[st.booleans()] * 3))
 def test_a_correct_bank_has_no_anomaly(seed, operations, accounts, choices):
@@ -112,6 +114,7 @@ def test_limits_raise_no_false_alarm(monkeypatch, limit, module):
         assert judge(ops[: -2 * (seed % 2) or None], "strict-serializable").valid is True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("wrong", [("ok", 0), ("ok", 2), ("fail", 1)], ids=["lost", "repeated", "failed"])
 @pytest.mark.parametrize("seed", range(2))
 def test_one_wrong_transfer_among_many_is_found(wrong, seed):

@@ -140,6 +140,7 @@ def test_most_histories_can_be_translated():
     assert {line["exact"]["strict-serializable"] for line, _ in TRANSLATED} == {True, False}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("line", "ops"), TRANSLATED, ids=[line["id"] for line, _ in TRANSLATED])
 def test_agrees_with_the_exact_verdict(line, ops):
     verdict = StrictSerializability().check(History.from_ops(ops, Rows()), CheckContext())

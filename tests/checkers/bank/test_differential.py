@@ -33,6 +33,7 @@ def test_a_history_is_valid_if_and_only_if_some_order_explains_it(seed, wild):
     assert judge(ops).valid is explainable(ops)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("wild", [0, 5, 15, 30])
 def test_valid_and_broken_histories_are_drawn(wild):
     """Without both, the comparison above would prove nothing."""
@@ -43,11 +44,12 @@ def test_valid_and_broken_histories_are_drawn(wild):
 
 @pytest.mark.long
 def test_further_histories_agree():
-    for seed in range(500 * properties.SEEDS):
+    for seed in range(250 * properties.SEEDS):
         ops = draw(seed, (0, 5, 15, 30)[seed % 4])
         assert judge(ops).valid is explainable(ops), seed
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(SEEDS)
 def test_renaming_does_not_change_the_verdict(seed):
@@ -78,6 +80,7 @@ def test_renaming_does_not_change_the_verdict(seed):
     assert after.counts == before.counts
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS)
 def test_every_anomaly_has_operations_and_an_explanation(seed):

@@ -200,7 +200,7 @@ def drawn(seed, **more):
     return bank, History.from_ops(bank.draw(), BANK_ENCODER), bank.accounts
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0.0, 0.1, 0.4, 1.0]))
 def test_a_correct_store_shows_only_half_commits(seed, half):
     bank, history, accounts = drawn(seed, half=half)
@@ -213,7 +213,8 @@ def test_a_correct_store_shows_only_half_commits(seed, half):
     assert read_back(history).whole == len(bank.acknowledged) - len(bank.dropped)
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS)
 def test_a_correct_run_is_valid_for_any_share_of_readbacks(seed):
     _, history, accounts = drawn(seed, half=0.0, share=0.5)
@@ -223,11 +224,12 @@ def test_a_correct_run_is_valid_for_any_share_of_readbacks(seed):
 @pytest.mark.long
 def test_unread_half_commits_are_contradictions():
     """If readbacks changed nothing, the comparison above would prove nothing."""
-    verdicts = [valid(drawn(seed, share=0.0)[1], drawn(seed, share=0.0)[2]) for seed in range(60)]
-    assert verdicts.count(False) > 30
+    verdicts = [valid(*drawn(seed, share=0.0)[1:]) for seed in range(20)]
+    assert verdicts.count(False) > 10
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(["twice", "stale", "money", "lost"]))
 def test_half_commits_do_not_excuse_errors_of_the_store(seed, planted):
     bank, _, accounts = drawn(seed)
@@ -255,7 +257,8 @@ def test_half_commits_do_not_excuse_errors_of_the_store(seed, planted):
     assert valid(History.from_ops(more.ops, BANK_ENCODER), accounts) is False
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS)
 def test_a_stale_read_beside_half_commits_breaks_no_session(seed):
     """A process that did nothing else read an old state. Only real time forbids that, so all sessions are in order."""

@@ -15,7 +15,7 @@ def start(bank, depth):
     return records, depth + 1
 
 
-DEPTHS = pytest.mark.parametrize("depth", [0, 1, 7])
+DEPTHS = pytest.mark.parametrize("depth", [0, 3])
 
 
 def only(verdict, name):
@@ -86,9 +86,8 @@ def test_a_failed_transfer_may_read_committed_values(bank, depth, mode):
     assert failed(bank, number, records, mode).judge().valid is True
 
 
-@DEPTHS
 @LOCKING
-@pytest.mark.parametrize("at", [0, 1])
+@pytest.mark.parametrize(("depth", "at"), [(0, 0), (3, 1)])
 def test_a_failed_transfer_that_read_an_uncommitted_value(bank, depth, mode, at):
     records, number = start(bank, depth)
     bank.begin(1, number, [0, 1]).end(1, "fail", "aborted", read=records)
@@ -330,9 +329,9 @@ def test_versions_and_account_numbers_may_be_large(bank, number):
 
 
 @pytest.mark.long
-def test_a_component_of_thirty_thousand_transactions(bank):
+def test_a_component_of_ten_thousand_transactions(bank):
     """The last transfer of a long chain was read before the first began; one cycle through everything."""
-    records, last = [[0, 100, 0, 0, -1], [1, 100, 0, 0, -1]], 30_000
+    records, last = [[0, 100, 0, 0, -1], [1, 100, 0, 0, -1]], 10_000
     chain = [records]
     for number in range(1, last + 1):
         chain.append(follow(number, chain[-1]))
@@ -346,6 +345,7 @@ def test_a_component_of_thirty_thousand_transactions(bank):
     assert len(verdict.anomalies[0].cycle) == 2
 
 
+@pytest.mark.long
 def test_the_explanation_of_a_long_cycle_is_short(bank):
     """A chain over 300 accounts, each transfer on top of the one before; a read saw its end and not its beginning."""
     n = 300

@@ -35,6 +35,7 @@ def histories(name):
     return interleaved(begin, finish, most=8)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
 @settings(max_examples=examples(60), derandomize=True, deadline=None)
 @given(st.data())

@@ -34,6 +34,7 @@ def truth(ops):
     return wrong
 
 
+@pytest.mark.long
 @settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(interleaved(begin, finish))
 def test_verdicts_agree_with_the_definition(ops):

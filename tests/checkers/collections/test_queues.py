@@ -45,6 +45,7 @@ def test_verdicts_are_exact_without_unknown_outcomes(ops):
         assert not is_fifo(ops)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(interleaved(begin, finish, kinds=("ok", "ok", "ok", "info")))
 def test_a_correct_queue_is_valid(ops):
@@ -55,6 +56,7 @@ def test_a_correct_queue_is_valid(ops):
         assert not is_fifo(ops)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(interleaved(begin, finish), st.permutations(range(10)), st.permutations(range(3, 30)))
 def test_renaming_elements_does_not_change_the_verdict(ops, values, processes):
@@ -168,6 +170,7 @@ def test_a_later_element_shows_a_loss_without_a_drain():
     assert judge(QUEUE, world.ops).counts == {"out-of-order": 2}
 
 
+@pytest.mark.long
 @settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(
     interleaved(

@@ -48,6 +48,7 @@ def is_linearizable(ops):
     return search(frozenset(all_of_them), frozenset())
 
 
+@pytest.mark.long
 @settings(max_examples=examples(350), derandomize=True, deadline=None)
 @given(interleaved(begin, finish, most=7))
 def test_the_decision_agrees_with_a_search_through_all_orders(ops):

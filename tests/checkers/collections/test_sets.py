@@ -38,6 +38,7 @@ def truth(ops):
     return {name: count for name, count in found.items() if count}
 
 
+@pytest.mark.long
 @settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(interleaved(begin, finish))
 def test_verdicts_agree_with_the_definition(ops):
@@ -49,6 +50,7 @@ def test_verdicts_agree_with_the_definition(ops):
     assert verdict.valid is (not verdict.counts if read else "unknown")
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(interleaved(begin, finish), st.permutations(range(6)), st.permutations(range(3, 30)))
 def test_new_names_change_nothing(ops, values, processes):

@@ -27,6 +27,7 @@ def truth(ops):
     return len(values) - len(set(values)), late
 
 
+@pytest.mark.long
 @settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(st.one_of(giving(st.integers(0, 9)), giving(st.tuples(st.integers(0, 3), st.integers(0, 2)).map(list))))
 def test_verdicts_agree_with_the_definition(ops):

@@ -170,6 +170,7 @@ def test_the_total_counts_by_epoch_and_not_during_a_set_up():
     assert verdict.details["totals"][:4] == [[20, 10], [22, 10], [24, 10], [26, 7]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lost", [None, 20, 777, 999])
 def test_a_long_record_is_judged_in_pieces_without_losing_a_commit(lost):
     steps = []

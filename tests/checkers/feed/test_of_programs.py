@@ -1,5 +1,7 @@
 """The change feed of a fuzz program, with planted mistakes."""
 
+import socket
+
 import pytest
 from msgspec.structs import replace
 
@@ -56,5 +58,7 @@ def test_a_feed_that_stands_still_does_not_pass():
 
 
 def test_programs_do_not_subscribe_on_a_cluster_of_others():
-    with pytest.raises(UsageError, match="only with --cluster docker"):
-        invoke(["fuzz", "--cluster", "pd://127.0.0.1:1", "--change-feed"])
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        with pytest.raises(UsageError, match="only with --cluster docker"):
+            invoke(["fuzz", "--cluster", f"pd://127.0.0.1:{refusing.getsockname()[1]}", "--change-feed"])

@@ -126,6 +126,7 @@ def lowest_walk(n, graph):
 FORBIDDEN = (1, 2, 4, 5)  # how many names of ``ORDER`` each level forbids
 
 
+@pytest.mark.long
 @settings(max_examples=examples(300), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32))
 def test_each_broken_model_is_explained_by_the_fewest_transactions(seed):
@@ -173,6 +174,7 @@ def test_every_level_and_order_is_decided(seed):
         assert lowest == by_force
 
 
+@pytest.mark.long
 @settings(max_examples=examples(500), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.sampled_from([NONADJACENT, HIGHEST]), st.integers(0, REALTIME), st.integers(1, 4))
 def test_each_part_of_a_component_gets_its_own_cycle(seed, level, order, at_most):
@@ -203,7 +205,7 @@ def test_a_ring_of_small_cycles_is_explained_by_the_small_ones():
     assert [part.tolist() for part in parts] == [list(range(at, at + size)) for at in range(0, n, size)]
 
 
-@pytest.mark.parametrize("n", [50, 5000])
+@pytest.mark.parametrize("n", [50, pytest.param(5000, marks=pytest.mark.long)])
 def test_a_long_cycle_is_shortened_by_an_edge_of_real_time(n):
     """Each transaction read from the one before it, and the first from the last."""
     place = np.arange(n, dtype=np.int32)

@@ -31,6 +31,7 @@ def by_scipy(work):
         return work()
 
 
+@pytest.mark.long
 @given(graphs())
 @settings(max_examples=examples(400))
 def test_both_libraries_find_the_same_components_and_paths(drawn):
@@ -44,6 +45,7 @@ def test_both_libraries_find_the_same_components_and_paths(drawn):
     assert answers() == by_scipy(answers)
 
 
+@pytest.mark.long
 @given(st.integers(0, 2**32), st.integers(2, 40))
 @settings(max_examples=examples(100))
 def test_both_libraries_give_the_same_verdicts_and_cycles(seed, count):
@@ -58,6 +60,7 @@ def test_both_libraries_give_the_same_verdicts_and_cycles(seed, count):
     assert answers() == by_scipy(answers)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("count", "is_trial", "is_usual"), [(20_000, False, True), (100_000, False, False), (20_000, True, False)]
 )

@@ -3,6 +3,7 @@
 from itertools import pairwise, product
 
 import networkx as nx
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -75,6 +76,7 @@ def check(argument, known, alternatives, level):
     )
 
 
+@pytest.mark.long
 @settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(certain, st.lists(alternative(), min_size=1, max_size=4), st.sampled_from([NONADJACENT, HIGHEST]))
 def test_a_proof_exists_if_and_only_if_there_is_no_order(edges, alternatives, level):

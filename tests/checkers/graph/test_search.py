@@ -29,6 +29,7 @@ def all_edges(edges, choices, ways):
     ]
 
 
+@pytest.mark.long
 @settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(pairs, choices)
 def test_a_solution_exists_if_and_only_if_some_choice_has_no_cycle(edges, choices):

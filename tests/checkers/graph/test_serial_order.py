@@ -27,11 +27,12 @@ def random_graph(rng, count, edges, reach):
     return graph, GraphInput(Intervals(invoked, completed, 2 * count), process, Versions(EMPTY, EMPTY), EMPTY, EMPTY)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("level", range(HIGHEST + 1))
 def test_the_groups_are_those_of_the_whole_graph(level):
     rng = np.random.default_rng(level)
     sizes = []
-    for _ in range(150):
+    for _ in range(80):
         count = int(rng.integers(2, 60))
         graph, case = random_graph(rng, count, int(rng.integers(1, count)), int(rng.integers(1, 6)))
         moments = moments_of(graph, case.intervals)

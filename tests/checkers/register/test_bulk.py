@@ -43,6 +43,7 @@ def meaning(ops, encoder, names):
     }
 
 
+@pytest.mark.long
 @given(
     calls, st.lists(st.sampled_from(["ok", "fail", "info"]), min_size=6, max_size=6), st.booleans(), st.integers(1, 400)
 )

@@ -34,6 +34,7 @@ def beginning_with(ops, initial):
     return [op.replace(value=other(op)) for op in ops]
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(st.booleans().flatmap(lambda unique: register_ops(unique=unique, most=5)), st.sampled_from([0, 1, 7, "a", 0.5]))
 def test_given_values_agree_with_a_search_through_all_orders(ops, initial):
@@ -44,6 +45,7 @@ def test_given_values_agree_with_a_search_through_all_orders(ops, initial):
     assert verdict.assumed == []
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(st.booleans().flatmap(lambda unique: register_ops(unique=unique, most=5)), st.sampled_from([None, -1, "a"]))
 def test_a_derived_value_neither_excuses_nor_invents_an_anomaly(ops, initial):

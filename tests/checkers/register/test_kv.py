@@ -76,6 +76,7 @@ def linearizable(ops):
     return some_order(counted(ops), lambda call: call[1] < inf, lambda a, b: a[1] < b[0], step)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(store_ops())
 def test_verdicts_agree_with_a_search_through_all_orders(ops):

@@ -40,18 +40,21 @@ def test_zones_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(done(ops))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(register_ops(keys=1, most=8))
 def test_zones_of_one_register_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(done(ops))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(register_ops(unique=False, most=8))
 def test_repeated_values_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(done(ops))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(register_ops(keys=1, processes=5, most=30, stale=1))
 def test_search_and_zones_agree_on_longer_histories(ops):
@@ -63,9 +66,12 @@ def test_search_and_zones_agree_on_longer_histories(ops):
         assert linearizability(history, own, failed, math.inf).valid is by_search
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
-@given(register_ops(processes=4, most=14), st.permutations(range(200)), st.permutations(range(4, 60)))
-def test_renaming_keys_values_and_processes_does_not_change_the_verdict(ops, values, processes):
+@given(register_ops(processes=4, most=14), st.randoms(use_true_random=True))
+def test_renaming_keys_values_and_processes_does_not_change_the_verdict(ops, draw):
+    values, processes = draw.sample(range(200), 200), draw.sample(range(4, 60), 56)
+
     def other(f, value):
         key, proper = value
         if isinstance(proper, list):

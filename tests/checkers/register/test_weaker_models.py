@@ -38,18 +38,21 @@ def test_two_keys_agree_with_the_definitions(ops):
     agrees(ops)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(register_ops(keys=1, processes=3, most=8))
 def test_one_key_agrees_with_the_definitions(ops):
     agrees(ops)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(register_ops(processes=2, most=9, stale=1))
 def test_two_processes_agree_with_the_definitions(ops):
     agrees(ops)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(register_ops(unique=False, processes=3, most=8))
 def test_repeated_values_agree_with_the_definition_of_sequential(ops):
@@ -57,6 +60,7 @@ def test_repeated_values_agree_with_the_definition_of_sequential(ops):
     assert models["sequential"] is sequential(done(ops))
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(register_ops(processes=4, most=25, stale=2))
 def test_a_broken_model_breaks_all_stronger_ones(ops):
@@ -242,6 +246,7 @@ def writes_and_final_reads(draw):
     return world.ops
 
 
+@pytest.mark.long
 @settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(writes_and_final_reads())
 def test_final_reads_may_show_any_of_the_last_concurrent_writes(ops):

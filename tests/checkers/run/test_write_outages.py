@@ -82,6 +82,7 @@ KEY_5 = REGISTER.stored_key(5, 0)
 SPLIT = BorderChange(4 * SECOND, 5 * SECOND, [KEY_5], [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("changes", "outage"),
     [

@@ -110,6 +110,7 @@ class Service:
         return Invariant("money", find).check(history, CheckContext())
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(0, 120), st.booleans())
 def test_a_correct_service_is_valid(seed, size, snapshot):
@@ -117,6 +118,7 @@ def test_a_correct_service_is_valid(seed, size, snapshot):
     assert verdict.valid is True, verdict.anomalies
 
 
+@pytest.mark.long
 @settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(2, 120), st.sampled_from(sorted(MISTAKES)))
 def test_a_mistake_is_found_and_named(seed, size, mistake):
@@ -124,6 +126,7 @@ def test_a_mistake_is_found_and_named(seed, size, mistake):
     assert set(verdict.counts) == MISTAKES[mistake]
 
 
+@pytest.mark.long
 @settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(2, 120), st.sampled_from(["", *MISTAKES]))
 def test_a_service_for_which_202_means_done(seed, size, mistake):
@@ -135,6 +138,7 @@ def test_a_service_for_which_202_means_done(seed, size, mistake):
         assert set(verdict.counts) <= MISTAKES.get(mistake, set())
 
 
+@pytest.mark.long
 @settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(0, 120))
 def test_a_service_that_declines_transfers_after_202_has_no_anomaly(seed, size):

@@ -121,6 +121,7 @@ def test_a_hiccup_hides_no_stall(hiccup):
     assert judge(lines_of([*[sweep(STUCK)] * 9, hiccup, *[sweep(STUCK)] * 9])).counts == {"stalled-region": 1}
 
 
+@pytest.mark.long
 @given(st.lists(st.integers(1, 10), min_size=6, max_size=12))
 def test_a_machine_that_is_slow_half_of_the_time_proves_nothing(lengths):
     sweeps = [entry for n in lengths for entry in [sweep(STUCK)] * n + [sweep(STUCK, slow=STORES)] * n]

@@ -84,6 +84,7 @@ def test_other_wrong_answers(steps, anomaly):
     assert anomalies(*steps) == [anomaly]
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200))
 @given(st.lists(st.integers(0, KEYS - 1)), st.integers(1, KEYS), st.booleans(), st.data())
 def test_only_the_right_keys_pass_as_the_answer(toggled, limit, reverse, data):

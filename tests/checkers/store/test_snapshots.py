@@ -134,6 +134,7 @@ def stores(draw, *, with_deletions=False):
     return log, versions
 
 
+@pytest.mark.long
 @given(stores(with_deletions=True))
 def test_no_false_alarm_whatever_the_outcomes_of_writes(made):
     log, _ = made
@@ -141,6 +142,7 @@ def test_no_false_alarm_whatever_the_outcomes_of_writes(made):
     assert verdict.valid is True, verdict.anomalies
 
 
+@pytest.mark.long
 @given(stores(), st.data())
 def test_every_read_of_another_known_version_is_found(made, data):
     """Unless the versions of unknown outcome could explain it."""

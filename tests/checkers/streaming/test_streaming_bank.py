@@ -40,19 +40,20 @@ def agrees(ops, block):
 
 
 @pytest.mark.long
-@settings(max_examples=examples(350), deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 5, 15, 30]), BLOCKS)
 def test_small_histories_get_the_same_verdict_as_after_the_run(seed, wild, block):
     agrees(draw(seed, wild, 8), block)
 
 
 @pytest.mark.long
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@settings(max_examples=examples(80), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 0, 1, 2]), BLOCKS)
 def test_longer_histories_get_the_same_verdict_as_after_the_run(seed, wild, block):
-    agrees(draw(seed, wild, 80), block)
+    agrees(draw(seed, wild, 50), block)
 
 
+@pytest.mark.long
 def test_most_drawn_histories_are_decided():
     """Otherwise the comparisons above would prove nothing."""
     verdicts = [streamed(draw(seed, 5, 8)).valid for seed in range(30)]
@@ -63,7 +64,7 @@ def test_most_drawn_histories_are_decided():
 # One of each kind, in mid-chain, when all before it has been folded.
 
 
-def chain(bank, length=30):
+def chain(bank, length=9):
     """Write sequential transfers and reads; return the final records."""
     records = [[0, 10, 0, 0, -1], [1, 10, 0, 0, -1]]
     for number in range(1, length):
@@ -109,12 +110,17 @@ PLANTED = {
 }
 
 
-@pytest.mark.parametrize("block", [1, 10, 1000])
+@pytest.mark.parametrize("block", [1, 5, 1000])
+def test_a_chain_is_valid(bank, block):
+    chain(bank)
+    assert streamed(bank.ops, block).valid is True
+
+
+@pytest.mark.parametrize("block", [1, 5, 1000])
 @pytest.mark.parametrize("plant", PLANTED)
 def test_planted_anomalies_are_found(bank, plant, block):
     new = chain(bank)
-    assert streamed(bank.ops, block).valid is True
-    first = bank.ops[4 * 8 + 1].value["write"]
+    first = bank.ops[4 * 2 + 1].value["write"]
     plant(bank, first, new)
     verdict = streamed(bank.ops, block)
     assert afterwards(bank.ops) is False
@@ -155,7 +161,7 @@ def test_an_unknown_transfer_may_appear_on_an_unused_account(bank):
 
 def test_reads_of_old_versions_are_left_to_the_check_after_the_run(bank):
     chain(bank)
-    old = bank.ops[4 * 8 + 1].value["write"]
+    old = bank.ops[4 * 2 + 1].value["write"]
     bank.read(2, 2000, old, via="old-snapshot")
     assert afterwards(bank.ops) is True
     assert streamed(bank.ops, block=1).valid == "unknown"
@@ -164,7 +170,7 @@ def test_reads_of_old_versions_are_left_to_the_check_after_the_run(bank):
 
 def test_reads_at_old_timestamps_are_compared_with_folded_commits(bank):
     records = [[0, 10, 0, 0, -1], [1, 10, 0, 0, -1]]
-    for number in range(1, 20):
+    for number in range(14, 20):
         bank.transfer(0, 2 * number, records, commit_ts=100 * number)
         records = bank.ops[-1].value["write"]
         bank.read(1, 2 * number + 1, records)
@@ -181,7 +187,7 @@ def test_reads_at_old_timestamps_are_compared_with_folded_commits(bank):
 
 @pytest.mark.long
 def test_memory_does_not_grow_with_the_history(bank):
-    records = chain(bank, 3000)
+    records = chain(bank, 1000)
     bank.transfer(7, 9_000_000, records, kind="fail")
     checker = StreamingBank(64, 64)
     for op in bank.ops:

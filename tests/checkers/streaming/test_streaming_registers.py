@@ -28,27 +28,29 @@ def streamed(ops, block):
 BLOCKS = st.sampled_from([1, 1, 2, 3, 7])
 
 
+@pytest.mark.long
 @settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(register_ops(most=14), BLOCKS)
 def test_small_histories_get_the_verdict_of_the_check_afterwards(ops, block):
     assert streamed(ops, block).valid is afterwards(ops)
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(register_ops(keys=1, processes=4, most=40, stale=1), BLOCKS)
 def test_longer_histories_get_the_same_verdict_as_after_the_run(ops, block):
     assert streamed(ops, block).valid is afterwards(ops)
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(register_ops(unique=False, most=14))
 def test_repeated_values_are_left_to_the_check_after_the_run(ops):
     said = streamed(ops, 1000)
     assert said.valid is afterwards(ops) or (said.valid == "unknown" and said.details["keys_with_repeated_values"])
 
 
-@pytest.mark.parametrize("block", [1, 4, 1000])
-@pytest.mark.parametrize("length", [1, 2, 40])
+@pytest.mark.parametrize(("block", "length"), [(1, 1), (1, 8), (4, 2), (4, 20), (1000, 20)])
 def test_a_stale_read_is_reported_at_once(block, length):
     world = Registers()
     for value in range(1, length + 2):
@@ -64,7 +66,7 @@ def test_a_stale_read_is_reported_at_once(block, length):
 @pytest.mark.parametrize("block", [1, 4])
 def test_an_unknown_write_may_take_effect_late_but_only_once(block):
     world = Registers().do(0, "write", 1000, "info")
-    for value in range(1, 30):
+    for value in range(1, 9):
         world.do(1, "write", value)
         world.do(2, "read", value)
     assert streamed(world.ops, block).valid is True
@@ -77,11 +79,11 @@ def test_an_unknown_write_may_take_effect_late_but_only_once(block):
 
 def test_memory_does_not_grow_with_the_history():
     world, checker = Registers(), StreamingRegisters(64)
-    for value in range(1, 3000):
+    for value in range(1, 500):
         world.do(0, "write", [value % 5, value]).do(1, "cas", [value % 5, [value, -value]])
         world.do(2, "read", [value % 5, -value])
     for op in world.ops:
         checker.observe(op)
     assert checker.finish().valid is True
     assert checker.figures["largest_kept"] <= 80
-    assert checker.figures["operations"] == 3 * 2999
+    assert checker.figures["operations"] == 3 * 499

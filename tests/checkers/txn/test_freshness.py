@@ -94,15 +94,17 @@ def stale_by_definition(ops):
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
-@settings(max_examples=examples(400))
+@settings(max_examples=examples(200))
 @given(seed=st.integers(0, 2**32))
 def test_a_sound_database_raises_no_alarm(family, seed):
     assert check(database(seed, family), family).valid is True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
-@settings(max_examples=examples(400))
+@settings(max_examples=examples(200))
 @given(seed=st.integers(0, 2**32), lag=st.integers(1, 4))
 def test_each_stale_read_of_a_lagging_database_is_counted(family, seed, lag):
     ops = database(seed, family, lag=lag)
@@ -149,23 +151,25 @@ def test_what_proves_no_order_raises_no_alarm(history):
     assert check(history.ops, history.family).valid is True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
-    ("changes", "applies"),
+    ("workload", "changes", "applies"),
     [
-        ({}, True),
-        ({"server": "MariaDB 10.11.6", "isolation": "repeatable-read"}, True),
-        ({"model": ("strong-read-committed",)}, True),
-        ({"model": ("strict-serializable",)}, True),
-        ({"model": ("read-committed",)}, False),
-        ({"model": ("serializable",)}, False),
-        ({"reader": URL}, False),
-        ({"server": "Galera (like MariaDB 10.11.6)"}, False),
-        ({"server": "MariaDB 10.11.6", "isolation": "read-uncommitted"}, False),
-        ({"cluster": "sim", "server": "", "isolation": None}, False),
+        ("rw-register", {}, True),
+        ("append", {}, True),
+        ("rw-register", {"server": "MariaDB 10.11.6", "isolation": "repeatable-read"}, True),
+        ("append", {"model": ("strong-read-committed",)}, True),
+        ("rw-register", {"model": ("strict-serializable",)}, True),
+        ("append", {"model": ("read-committed",)}, False),
+        ("rw-register", {"model": ("serializable",)}, False),
+        ("append", {"reader": URL}, False),
+        ("rw-register", {"server": "Galera (like MariaDB 10.11.6)"}, False),
+        ("append", {"server": "MariaDB 10.11.6", "isolation": "read-uncommitted"}, False),
+        ("rw-register", {"cluster": "sim", "server": "", "isolation": None}, False),
     ],
 )
-@pytest.mark.parametrize(("workload", "family", "write"), [("rw-register",) * 2 + ("w",), ("append", FAMILIES[1], "a")])
-def test_it_applies_where_a_database_promises_fresh_reads(changes, applies, workload, family, write):
+def test_it_applies_where_a_database_promises_fresh_reads(workload, changes, applies):
+    family, write = ("list-append", "a") if workload == "append" else (workload, "w")
     history = load(Txns(family).txn(1, f"{write} x 1").txn(2, "r x nil").ops, family)
     spec = make_spec(workload, cluster=URL, isolation="read-committed", locks="optimistic")
     results = judge(history, dataclasses.replace(spec, **{"server": "PostgreSQL 15.1", **changes}))

@@ -58,12 +58,14 @@ def decided(ops, family):
     assert all(anomaly.explanation.startswith(anomaly.name) for anomaly in verdict.anomalies)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(st.data(), st.sampled_from(["list-append", "rw-register"]))
 def test_unusual_values_are_accepted(data, family):
     decided(data.draw(histories(family)), family)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(JSON, st.sampled_from(["list-append", "rw-register"]), st.sampled_from(["invoke", "ok"]))
 def test_malformed_values_are_errors_and_never_crash(value, family, kind):

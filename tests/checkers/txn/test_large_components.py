@@ -61,12 +61,14 @@ def history(size, seed, first=(), *, is_seen=False, stale=0.0):
     return ops
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(properties.SEEDS))
 def test_a_serial_store_is_valid(seed):
     assert set(judge(history(3000, seed), "rw-register").models.values()) == {True}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(2 * properties.SEEDS))
 def test_stale_snapshots_break_only_the_order_in_real_time(seed):
     models = judge(history(1000, seed, stale=0.3), "rw-register").models
     assert models["serializable"] is True
@@ -74,7 +76,7 @@ def test_stale_snapshots_break_only_the_order_in_real_time(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(properties.SEEDS))
 def test_a_transaction_that_read_the_future_may_be_the_last(seed):
     """No read saw its write to the first key, so that may be the last write there: only real-time order is broken."""
     first = [["r", "later", 1], ["w", "(0, 0)", 0]]

@@ -6,7 +6,7 @@ from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.models import STRICT_SERIALIZABLE, TRANSACTIONAL
 from tests.checkers.txn.txns import Txns
 
-BEFORE = [[], [1, 2, 3]]  # what x and y hold already
+BEFORE = [pytest.param([], marks=pytest.mark.long), [1, 2, 3]]  # what x and y hold already
 
 
 class Lists(Txns):

@@ -72,6 +72,7 @@ def test_strings_get_numbers_apart_from_integers():
     assert len({key, value, *(row[1] for row in rows(encoder, "invoke", [["append", 0, 1]], 1))}) == 3
 
 
+@pytest.mark.long
 @given(st.lists(st.tuples(st.integers(0, 1), st.sampled_from(["ok", "info"]), st.lists(st.integers(1, 4), max_size=5))))
 def test_every_list_can_be_rebuilt_from_the_rows(reads):
     ops = []

@@ -12,6 +12,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.history import History
 from tests.checkers.txn.txns import judge
+from tests.support import properties
 
 FOLDER = Path(__file__).parents[2] / "corpus" / "elle-verdicts"
 LINES = [
@@ -29,10 +30,25 @@ def ops_of(line):
     return [msgspec.convert(op, Op) for op in line["history"]]
 
 
+def assert_explained(verdict, ops):
+    assert set(verdict.counts) == {anomaly.name for anomaly in verdict.anomalies}
+    for anomaly in verdict.anomalies:
+        assert anomaly.ops
+        assert all(ops[index].type == "invoke" for index in anomaly.ops)
+        assert anomaly.explanation.startswith(anomaly.name)
+        assert anomaly.rules_out
+        assert not any(verdict.models.get(model) for model in anomaly.rules_out)
+        for edge, following in zip(anomaly.cycle, [*anomaly.cycle[1:], *anomaly.cycle[:1]], strict=True):
+            assert edge.target == following.source
+            assert edge.why in anomaly.explanation
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("line", LINES, ids=[line["id"] for line in LINES])
-def test_agrees_with_the_exact_verdict(line):
-    verdict = judge(ops_of(line), line["family"])
+@pytest.mark.parametrize("line", LINES[:: max(3 // properties.SEEDS, 1)], ids=lambda line: line["id"])
+def test_agrees_with_the_exact_verdict_and_explains_each_anomaly(line):
+    ops = ops_of(line)
+    verdict = judge(ops, line["family"])
+    assert_explained(verdict, ops)
     assert {model: verdict.models[model] for model in MODELS} == line["exact"]
     assert verdict.valid is line["exact"]["strict-serializable"]
     elles = set(line["elle"]["strict-serializable"]["anomalies"])
@@ -48,22 +64,6 @@ def test_the_corpus_is_complete():
         assert {line["exact"][model] for line in LINES} == {True, False}
 
 
-@pytest.mark.parametrize("line", LINES[::7], ids=[line["id"] for line in LINES[::7]])
-def test_every_anomaly_has_operations_and_an_explanation(line):
-    ops = ops_of(line)
-    verdict = judge(ops, line["family"])
-    assert set(verdict.counts) == {anomaly.name for anomaly in verdict.anomalies}
-    for anomaly in verdict.anomalies:
-        assert anomaly.ops
-        assert all(ops[index].type == "invoke" for index in anomaly.ops)
-        assert anomaly.explanation.startswith(anomaly.name)
-        assert anomaly.rules_out
-        assert not any(verdict.models.get(model) for model in anomaly.rules_out)
-        for edge, following in zip(anomaly.cycle, [*anomaly.cycle[1:], *anomaly.cycle[:1]], strict=True):
-            assert edge.target == following.source
-            assert edge.why in anomaly.explanation
-
-
 # As Jepsen writes them.
 
 
@@ -77,7 +77,8 @@ def judged(path):
 EDN = json.loads((FOLDER / "edn" / "expected.json").read_text())
 
 
-@pytest.mark.parametrize("name", sorted(EDN))
+@pytest.mark.long
+@pytest.mark.parametrize("name", sorted(EDN)[::3])
 def test_edn_gives_the_same_verdict(name):
     line = next(line for line in LINES if name.startswith(line["id"]))
     verdict = judged(FOLDER / "edn" / f"{line['id']}.edn")

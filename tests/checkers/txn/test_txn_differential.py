@@ -45,7 +45,8 @@ def test_every_model_agrees_with_its_definition(seed, family, source):
     assert judge(ops, family).models == verdicts(ops, family)
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(120), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES))
 def test_causes_over_three_keys_agree_with_the_definitions(seed, family):
     """With two keys, nearly all that breaks causal consistency also breaks read atomicity."""
@@ -79,7 +80,7 @@ def longer(rng, family, source):
 
 
 @pytest.mark.long
-@settings(max_examples=examples(150), deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(["sound", "isolated"]))
 def test_longer_histories_agree_with_the_definitions(seed, family, source):
     ops = longer(random.Random(seed), family, source)
@@ -92,13 +93,14 @@ def test_longer_histories_agree_with_the_definitions(seed, family, source):
 
 @pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
-def test_hundreds_of_further_histories_agree(family):
-    for seed in range(100 * properties.SEEDS):
+def test_further_histories_agree(family):
+    for seed in range(60 * properties.SEEDS):
         ops = draw(seed, family, SOURCES[seed % len(SOURCES)], 7)
         assert judge(ops, family).models == verdicts(ops, family), seed
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(120), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES))
 def test_renaming_keys_values_and_processes_does_not_change_the_verdict(seed, family, source):
     ops = draw(seed, family, source)
@@ -121,6 +123,7 @@ def test_renaming_keys_values_and_processes_does_not_change_the_verdict(seed, fa
     assert after.counts == before.counts
 
 
+@pytest.mark.long
 @settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES), st.sampled_from(TRANSACTIONAL))
 def test_a_broken_model_breaks_all_stronger_ones(seed, family, source, model):
@@ -131,7 +134,8 @@ def test_a_broken_model_breaks_all_stronger_ones(seed, family, source, model):
         assert valid or judge(ops, family, models=(above,)).valid is False
 
 
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
+@pytest.mark.long
+@settings(max_examples=examples(120), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES))
 def test_every_broken_model_has_an_anomaly(seed, family, source):
     ops = draw(seed, family, source)

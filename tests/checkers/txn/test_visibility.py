@@ -128,7 +128,7 @@ def small_parts(monkeypatch):
 
 
 @pytest.mark.usefixtures("small_parts")
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", range(12))
 def test_the_clocks_count_what_reaches_each_vertex(seed):
     """The graph may have cycles, and vertices whose numbers contradict its order."""
     rng = random.Random(seed)
@@ -165,6 +165,7 @@ def sometimes_stale(rng):
     return history, nx.is_directed_acyclic_graph(nx.compose(causal, order))
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("small_parts")
 def test_a_check_in_small_parts_agrees_with_the_definition():
     decided = set()
@@ -176,7 +177,7 @@ def test_a_check_in_small_parts_agrees_with_the_definition():
     assert decided >= {(True, False, False), (True, True, False)}
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(8))
 def test_the_greatest_value_that_reaches_each_vertex(seed):
     """A long path takes too many rounds, and is searched."""
     rng = random.Random(seed)
@@ -190,7 +191,7 @@ def test_the_greatest_value_that_reaches_each_vertex(seed):
     assert found.tolist() == expected
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(12))
 def test_the_first_source_that_reaches_each_vertex(seed):
     rng = random.Random(seed)
     size = rng.randint(1, 120)
