@@ -2,15 +2,15 @@
 
 import pytest
 
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.compare.conditions import other_options
 from quorumquake.harness.config.given_options import docker_options, read_file
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.scenario import scenario_of, scenario_text
 from quorumquake.harness.shrink.real.variants import options_in_docker
 from quorumquake.nemesis.schedule import Schedule
-from tests.support.forked import quorumquake
 
 
 def spec_with(**typed):
@@ -32,6 +32,6 @@ def test_a_file_can_give_it(tmp_path):
 
 
 @pytest.mark.parametrize(("value", "named"), [("drop", "--cluster docker"), ("no", "keep")])
-def test_a_wrong_use_is_refused(tmp_path, value, named):
-    done = quorumquake("run", "bank", "--debug-info", value, cwd=tmp_path)
-    assert (done.returncode, named in done.stderr) == (ExitCode.USAGE, True)
+def test_a_wrong_use_is_refused(value, named):
+    with pytest.raises(UsageError, match=named):
+        invoke(["run", "bank", "--dry-run", "--debug-info", value])

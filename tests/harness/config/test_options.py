@@ -56,6 +56,7 @@ def test_the_printed_command_line_gives_the_same_spec(options, accounts):
     assert parse(spec.command_line()) == spec
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=examples(30))
 @given(GIVEN)
 def test_a_file_gives_the_same_spec_as_python(tmp_path_factory, options):
@@ -92,11 +93,8 @@ def test_one_file_can_serve_several_clusters(tmp_path):
     assert docker.kv_image == "mycorp/tikv"
 
 
-@pytest.mark.parametrize("name", RUN)
-def test_every_default_is_valid(name):
-    option = RUN[name]
-    if option.default is not None:
-        assert option.read(option.default) is not None
+def test_every_default_is_valid():
+    assert [name for name, it in RUN.items() if it.default is not None and it.read(it.default) is None] == []
 
 
 @pytest.mark.parametrize(

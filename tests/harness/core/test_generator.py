@@ -263,6 +263,7 @@ def outcomes(seed: int):
     return complete
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=examples(150), derandomize=True)
 @given(tree=trees, seed=st.integers(0, 1000))
 def test_any_combination_ends(tree, seed):

@@ -275,20 +275,17 @@ def test_a_completion_that_cannot_be_recorded_is_info():
     assert 4 in {op.process for op in bench.history}
 
 
-@pytest.mark.long
-def test_stopping_waits_briefly_and_then_cancels_operations(make):
+def test_stopping_waits_briefly_and_then_cancels_operations():
     async def behave(bench: Bench, op: Op) -> Op:
         await asyncio.sleep(0.3 if op.process == 0 else 3600)
         return op.replace(type=OK)
 
-    bench = make(behave)
+    bench = virtual(behave)
     outcome = bench.run(reads(100), should_stop=lambda: bench.clock.now() >= 100 * MILLISECOND)
     bench.assert_complete()
     assert outcome.interrupted
-    assert len(bench.completions()) == 3
-    if bench.loop is not None:
-        ends = [(op.type, op.error, op.time // SECOND) for op in bench.completions()]
-        assert ends == [(OK, None, 0), (INFO, "cancelled", 1), (INFO, "cancelled", 1)]
+    ends = [(op.type, op.error, op.time // SECOND) for op in bench.completions()]
+    assert ends == [(OK, None, 0), (INFO, "cancelled", 1), (INFO, "cancelled", 1)]
     assert sorted(bench.closed) == [0, 1, 2]
 
 
@@ -355,7 +352,8 @@ def test_a_cancelled_run_completes_open_operations(make):
 
     async def main() -> None:
         task = asyncio.ensure_future(bench.interpret(reads(9)))
-        await asyncio.sleep(0.05)
+        while len(bench.history) < 3:  # noqa: ASYNC110 (the history has no event)
+            await asyncio.sleep(0.001)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task

@@ -25,6 +25,7 @@ print([stream.below(100) for _ in range(8)])
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hash_seed", ["0", "1", "4242"])
 def test_a_seed_gives_the_same_numbers_in_every_process(hash_seed):
     done = subprocess.run(

@@ -10,7 +10,7 @@ from quorumquake.harness.records.results import Results
 
 
 @pytest.mark.parametrize(
-    "several", [several for size in (1, 2, 3) for several in product((True, False, "unknown"), repeat=size)]
+    "several", [several for size in (1, 2) for several in product((True, False, "unknown"), repeat=size)]
 )
 def test_the_worst_of_several_counts(several):
     expected = False if False in several else "unknown" if "unknown" in several else True

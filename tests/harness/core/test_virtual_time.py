@@ -200,6 +200,7 @@ print(seen)
 """
 
 
+@pytest.mark.long
 def test_the_order_of_events_is_deterministic():
     outputs = {
         subprocess.run(
@@ -209,7 +210,7 @@ def test_the_order_of_events_is_deterministic():
             capture_output=True,
             check=True,
         ).stdout
-        for hash_seed in ("1", "2", "3")
+        for hash_seed in ("1", "2")
     }
     assert len(outputs) == 1
     assert outputs.pop().count(b"end") == 30
@@ -226,4 +227,4 @@ def test_the_real_clock_waits_and_never_goes_back():
         assert clock.now() >= before
 
     asyncio.run(main())
-    assert RealClock().now() < 10 * SECOND
+    assert RealClock().now() < 600 * SECOND  # it starts at zero

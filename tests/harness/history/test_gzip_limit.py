@@ -59,6 +59,7 @@ def test_a_file_that_was_compressed_twice(path):
         Source.open(path)
 
 
+@pytest.mark.long
 def test_what_convert_writes_opens(tmp_path, monkeypatch):
     monkeypatch.setattr(GZIP_FLOOR, "default", 8)
     line = b'{"index":%d,"time":0,"process":%d,"type":"invoke","f":"write","value":"' + b"x" * (MIB // 2) + b'"}\n'

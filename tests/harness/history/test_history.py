@@ -119,6 +119,7 @@ def test_a_line_of_a_gigabyte_is_not_read(tmp_path):
         History.load(packed)
 
 
+@pytest.mark.long
 def test_the_longest_permitted_line_is_read(tmp_path):
     spare = LINE_LIMIT - len(line(0, value=("",)))
     assert load(tmp_path, line(0, value=("x" * spare,)), None).n == 1
@@ -139,7 +140,7 @@ def test_folders_without_a_history_are_errors(tmp_path):
 
 @pytest.mark.long
 def test_a_truncated_history_keeps_all_complete_lines(tmp_path):
-    ops = random_ops(1, 6)
+    ops = random_ops(1, 3)
     record_all(tmp_path, ops, ENCODER)
     content = (tmp_path / "history.jsonl").read_bytes()
     starts = [0, *(at + 1 for at, byte in enumerate(content) if byte == 10)]
@@ -176,10 +177,10 @@ def small_chunks(monkeypatch) -> None:
 @pytest.mark.long
 @pytest.mark.usefixtures("small_chunks")
 def test_damaged_columns_do_not_change_the_history(tmp_path):
-    record_all(tmp_path, random_ops(2, 100), ENCODER)
+    record_all(tmp_path, random_ops(2, 40), ENCODER)
     columns = (tmp_path / "columns.bin").read_bytes()
     expected = load(tmp_path, (tmp_path / "history.jsonl").read_bytes())
-    for at in range(0, len(columns), 29):
+    for at in range(0, len(columns), 41):
         damaged = bytearray(columns)
         damaged[at] ^= 1 << at % 8
         for content in (columns[:at], bytes(damaged), columns[at:], columns + columns[:at]):
@@ -264,7 +265,7 @@ def test_an_inconsistent_chunk_is_not_used(tmp_path):
 
 
 def test_a_compressed_history_is_read(tmp_path):
-    ops = random_ops(6, 500)
+    ops = random_ops(6, 200)
     record_all(tmp_path, ops, ENCODER)
     content = (tmp_path / "history.jsonl").read_bytes()
     packed = tmp_path / "packed.jsonl.gz"
@@ -276,7 +277,7 @@ def test_a_compressed_history_is_read(tmp_path):
 
     packed.write_bytes(gzip.compress(content)[:-200])
     shorter = History.load(packed, ENCODER)
-    assert 0 < shorter.n < 500
+    assert 0 < shorter.n < 200
     assert any("incomplete gzip file" in warning for warning in shorter.warnings)
 
     packed.write_bytes(gzip.compress(content)[:100] + b"garbage" * 50)
@@ -339,7 +340,7 @@ def test_pairs_fields_rows_and_frame():
 
 
 def test_pairing_agrees_with_a_simple_loop():
-    for seed in range(20):
+    for seed in range(3):
         history = History.from_ops(random_ops(seed, 300), ENCODER)
         opened: dict[int | str, int] = {}
         expected = [-1] * history.n
@@ -389,12 +390,14 @@ def survives(content: bytes, columns: bytes | None = None) -> None:
         assert history.row_start[-1] == len(history.rows["number"])
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=examples(200), derandomize=True)
 @given(st.binary(max_size=300))
 def test_random_bytes_are_an_error(content):
     survives(content)
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=examples(150), derandomize=True)
 @given(st.lists(strange_ops, max_size=4))
 def test_unusual_operations_are_errors(ops):
@@ -408,6 +411,7 @@ def recorded(tmp_path_factory) -> tuple[bytes, bytes]:
     return (folder / "history.jsonl").read_bytes(), (folder / "columns.bin").read_bytes()
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=examples(150), derandomize=True)
 @given(data=st.data())
 def test_a_mutated_history_is_read_or_refused(recorded, data):

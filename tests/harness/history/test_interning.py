@@ -14,6 +14,7 @@ anything = st.recursive(
 )
 
 
+@pytest.mark.long
 @given(st.lists(anything, max_size=12))
 @settings(derandomize=True, deadline=None)
 def test_equal_values_get_equal_numbers(values):

@@ -96,6 +96,7 @@ def test_epochs_follow_each_other_and_a_pruned_one_is_a_gap(folder):
     assert "removed" in gap
 
 
+@pytest.mark.long
 @settings(max_examples=examples(1000))
 @given(at=st.integers(0, len(WHOLE)), cut=st.integers(0, 150), inserted=st.binary(max_size=4))
 def test_damage_changes_no_message_and_hides_no_loss(tmp_path_factory, at, cut, inserted):

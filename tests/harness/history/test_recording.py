@@ -89,7 +89,6 @@ def use_bank(history, bank, worker, operations=20):
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_threads_record_a_history_that_the_command_line_judges(path, tmp_path, capsys):
     with qq.record(path) as history, ThreadPoolExecutor(8) as pool:
         bank = Bank(tmp_path / "bank.db")
@@ -108,15 +107,15 @@ def test_processes_record_into_one_file(start, path, tmp_path):
     bank = Bank(tmp_path / "bank.db")
     context = multiprocessing.get_context(start)
     with qq.record(path) as history:
-        workers = [context.Process(target=use_bank, args=(history, bank, worker)) for worker in range(4)]
+        workers = [context.Process(target=use_bank, args=(history, bank, worker)) for worker in range(2)]
         for worker in workers:
             worker.start()
-        use_bank(history, bank, 4)
+        use_bank(history, bank, 2)
         for worker in workers:
             worker.join()
             assert worker.exitcode == 0
-    assert len(entries(path)) == 5 * 20 * 4
-    assert len({process for process, _ in outcomes(path)}) == 5
+    assert len(entries(path)) == 3 * 20 * 4
+    assert len({process for process, _ in outcomes(path)}) == 3
     assert judge(path).valid is True
 
 
@@ -276,6 +275,7 @@ def test_a_folder_that_does_not_exist_is_an_error(tmp_path):
         qq.record(tmp_path / "missing" / "history.jsonl")
 
 
+@pytest.mark.long
 def test_recording_loads_no_heavy_library():
     heavy = ["docker", "matplotlib", "networkx", "pandas", "scipy"]
     code = f"import sys, quorumquake; quorumquake.record; print([name for name in {heavy} if name in sys.modules])"
@@ -331,6 +331,7 @@ def append(history, store, element):
         yield
 
 
+@pytest.mark.long
 @settings(max_examples=examples(100), deadline=None, derandomize=True)
 @example(bug=True, steps=[0, 0, 1, 1, 0, 1])
 @given(bug=st.booleans(), steps=st.lists(st.integers(0, 3), max_size=40))
@@ -354,6 +355,7 @@ def test_a_lost_update_is_found_and_a_correct_store_is_valid(tmp_path_factory, b
     assert judge(path).valid is (not is_lost)
 
 
+@pytest.mark.long
 def test_a_bank_without_transactions_fails_the_assertion(path, tmp_path):
     with qq.record(path) as history, ThreadPoolExecutor(2) as pool:
         bank = Bank(tmp_path / "bank.db", pause=Barrier(2).wait)

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -61,10 +62,12 @@ def test_a_run_is_found_from_any_file_inside_it(tmp_path):
 
 @pytest.mark.long
 def test_a_run_that_could_not_start_is_never_the_latest(tmp_path):
-    run = ["run", "bank", "--time-limit", "2", "--nemesis", "none", "--out", str(tmp_path)]
+    run = ["run", "bank", "--time-limit", "1", "--nemesis", "none", "--out", str(tmp_path)]
     assert invoke([*run, "--seed", "1"]) == ExitCode.VALID
-    with pytest.raises(EnvironmentFailure):
-        invoke([*run, "--cluster", "pd://127.0.0.1:1", "--client", "tikv-client"])
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        with pytest.raises(EnvironmentFailure):
+            invoke([*run, "--cluster", f"pd://127.0.0.1:{refusing.getsockname()[1]}", "--client", "tikv-client"])
     for link in (tmp_path / "latest", tmp_path / "bank" / "latest"):
         assert link.resolve(strict=True).name.endswith("-seed1")
 

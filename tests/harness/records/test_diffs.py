@@ -71,6 +71,7 @@ def test_each_form_of_git_gives_the_same_files(repository, command):
 LINES = st.lists(st.sampled_from(["", "a", "b", "-- x", "++ x", "@@ -1 +1 @@", "\\ x", "\f", "- "]), max_size=14)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(LINES, LINES, st.integers(0, 3))
 def test_undoing_the_edits_gives_the_old_file(tmp_path, old, new, context):
@@ -132,8 +133,7 @@ def test_a_missing_file_is_refused(tmp_path):
 QUOTING = f"Change\n\nI first tried this:\n\n{ONE}\nIt is not part of this commit."
 
 
-@pytest.mark.parametrize("path", ["a.rs", "other.rs"])
-@pytest.mark.parametrize("form", ["--stat", "--no-stat", "--cover-letter"])
+@pytest.mark.parametrize(("path", "form"), [("a.rs", "--stat"), ("other.rs", "--no-stat"), ("a.rs", "--cover-letter")])
 def test_a_diff_that_a_message_quotes_is_no_change(tmp_path, path, form):
     git(tmp_path, "init", "-q")
     commit(tmp_path, {path: "old\n"})

@@ -144,11 +144,13 @@ def test_the_newest_patch_is_that_of_the_line(version, newest):
     assert newest_patch(Build("TiKV", version)) == newest
 
 
-@pytest.mark.parametrize("bug", bug_list().bugs, ids=lambda bug: f"{bug.component}-{bug.issue}")
-def test_each_entry_has_a_fix_and_a_release_with_the_bug(bug):
-    releases = bug_list().commits[bug.component]
-    assert bug.fixed_on or any(release in releases and numbers_of(release)[2] for release in bug.fixed_in)
-    assert any(standing(Build(bug.component, release), bug.title) is not LACKS for release in releases)
+def test_each_entry_has_a_fix_and_a_release_with_the_bug():
+    commits = bug_list().commits
+    had = known_bugs([Build(component, release) for component, releases in commits.items() for release in releases])
+    assert {bug.title for bug in bug_list().bugs} <= {bug.title for bug in had}
+    for bug in bug_list().bugs:
+        patches = [release for release in bug.fixed_in if release in commits[bug.component] and numbers_of(release)[2]]
+        assert bug.fixed_on or patches, bug.title
 
 
 def test_both_lists_agree_on_the_fixes():

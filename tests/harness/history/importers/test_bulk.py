@@ -126,6 +126,7 @@ PARTS = st.sampled_from(
 )
 
 
+@pytest.mark.long
 @given(st.integers(0, 20), st.data())
 @settings(derandomize=True, deadline=None, max_examples=examples(200))
 def test_reading_damaged_blocks_agrees_with_reading_lines(seed, data):

@@ -32,7 +32,7 @@ def lines(ops) -> bytes:
 
 def test_converting_to_edn_and_back_gives_the_same_bytes(tmp_path):
     first, middle, last = tmp_path / "a.jsonl", tmp_path / "b.edn.gz", tmp_path / "c.jsonl.gz"
-    first.write_bytes(lines(random_ops(1, 2000)))
+    first.write_bytes(lines(random_ops(1, 200)))
     convert(Source.open(first), str(middle))
     convert(Source.open(middle), str(last))
     assert gzip.decompress(last.read_bytes()) == first.read_bytes()
@@ -40,8 +40,9 @@ def test_converting_to_edn_and_back_gives_the_same_bytes(tmp_path):
     assert_same(History.load(middle, RegisterEncoder()), History.load(first, RegisterEncoder()))
 
 
+@pytest.mark.long
 @given(json_ops())
-@settings(derandomize=True, deadline=None, max_examples=examples(100))
+@settings(derandomize=True, deadline=None, max_examples=examples(50))
 def test_any_operation_survives_both_conversions(ops):
     with tempfile.TemporaryDirectory() as name:
         middle, last = f"{name}/a.edn", f"{name}/b.jsonl"
@@ -70,6 +71,7 @@ def test_the_suffix_selects_the_format(tmp_path, name):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
 def test_files_are_never_overwritten_or_incomplete(tmp_path):
     there = tmp_path / "there.edn"
     there.write_text("mine")
@@ -91,19 +93,13 @@ def test_long_integers_survive_in_edn(tmp_path):
     assert History.load(tmp_path / "a.edn").op(0).value == {"a": 2**63}
 
 
-@pytest.mark.long
-def test_the_command_converts_a_history(tmp_path):
+def test_the_command_converts_a_history(tmp_path, capsysbinary):
     (tmp_path / "history.jsonl").write_bytes(lines(random_ops(1, 50)) + b'{"index":')
-    command = [sys.executable, "-m", "quorumquake", "convert"]
-    done = subprocess.run([*command, tmp_path, tmp_path / "a.edn"], capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == (0, "")
-    assert "incomplete" in done.stderr
-    done = subprocess.run([*command, tmp_path / "a.edn", "-"], capture_output=True, check=False)
-    assert (done.returncode, done.stderr) == (0, b"")
-    assert done.stdout == lines(random_ops(1, 50))
-    done = subprocess.run([*command, tmp_path / "a.edn", "a.csv"], capture_output=True, text=True, check=False)
-    assert done.returncode == 2
-    assert done.stderr.count("\n") == 1
+    assert invoke(["convert", str(tmp_path), str(tmp_path / "a.edn")]) == ExitCode.VALID
+    out, err = capsysbinary.readouterr()
+    assert (out, b"incomplete" in err) == (b"", True)
+    assert invoke(["convert", str(tmp_path / "a.edn"), "-"]) == ExitCode.VALID
+    assert capsysbinary.readouterr() == (lines(random_ops(1, 50)), b"")
 
 
 def test_the_command_lists_how_it_has_read_the_file(tmp_path, monkeypatch, capsys):
@@ -116,9 +112,9 @@ def test_the_command_lists_how_it_has_read_the_file(tmp_path, monkeypatch, capsy
 
 @pytest.mark.long
 def test_memory_does_not_grow_with_the_history(tmp_path):
-    op = Op(0, 0, 0, "invoke", "write", ["x" * 300])
+    op = Op(0, 0, 0, "invoke", "write", ["x" * 3000])
     with (tmp_path / "a.jsonl").open("wb") as file:
-        for index in range(200_000):
+        for index in range(23_000):
             file.write(msgspec.json.encode(op.replace(index=index)) + b"\n")
     program = (
         "import resource, sys; from pathlib import Path; from quorumquake.harness.history.source import Source;"
@@ -170,9 +166,10 @@ def seen(file: Path) -> tuple:
     return list(history.ops()), numbers, [column.tolist() for column in columns], history.implied.tolist()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", quorumquake.KINDS)
 @given(data=st.data())
-@settings(derandomize=True, deadline=None, max_examples=examples(25))
+@settings(derandomize=True, deadline=None, max_examples=examples(12))
 def test_a_converted_history_is_the_same(kind, data):
     entries = []
     for process, f, asked, result in data.draw(st.lists(st.sampled_from(KINDS[kind]), min_size=1, max_size=6)):

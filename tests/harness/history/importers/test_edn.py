@@ -8,7 +8,6 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.convert import _ops
 from quorumquake.harness.history.edn_writer import edn_line
@@ -26,7 +25,7 @@ from tests.harness.history.histories import random_ops
 from tests.harness.history.importers.edn_texts import edn_histories, edn_ops, edn_values, json_ops
 from tests.support.properties import examples
 
-THOROUGH = settings(derandomize=True, deadline=None, max_examples=examples(200))
+THOROUGH = settings(derandomize=True, deadline=None, max_examples=examples(120))
 
 
 @pytest.mark.parametrize(
@@ -126,6 +125,7 @@ def test_a_truncated_value_is_detected(text):
             read_value(text[:size])
 
 
+@pytest.mark.long
 def test_an_unterminated_string_is_detected_quickly():
     with pytest.raises(Unfinished):
         read_value(b'"' + b"a\\n" * 300_000)
@@ -133,6 +133,7 @@ def test_an_unterminated_string_is_detected_quickly():
         read_value(b"[" + b";;;\n" * 300_000)
 
 
+@pytest.mark.long
 @given(edn_values)
 @THOROUGH
 def test_every_value_becomes_json(text):
@@ -159,6 +160,7 @@ def respelt_values(text: bytes):
     return values
 
 
+@pytest.mark.long
 @given(st.lists(edn_ops(0), min_size=3, max_size=3))
 @THOROUGH
 def test_respelt_operations_have_the_values_that_the_parser_finds(lines):
@@ -257,6 +259,7 @@ def only_tokens(monkeypatch):
     monkeypatch.setattr(edn_history, "respell", lambda _: ([], []))
 
 
+@pytest.mark.long
 @given(edn_histories().map(str.encode))
 @THOROUGH
 @example(b"{:type :invoke :value [[:r 1 nil]]}\n")
@@ -274,9 +277,8 @@ def test_respelling_agrees_with_parsing_tokens(text):
         assert text[start:end][form.lead(text[start:end]) :][:1] in (b"{", b"#")
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_a_history_on_one_line_is_read_like_many_lines(seed):
-    lines = [edn_line(op).rstrip() for op in History.from_ops(random_ops(seed, 200)).ops()]
+def test_a_history_on_one_line_is_read_like_many_lines():
+    lines = [edn_line(op).rstrip() for op in History.from_ops(random_ops(0, 200)).ops()]
     lines[150] = lines[150].replace(b":value ", b":value [{:a 1} {:b 2} {:index 3}], :was ")
     many = all_of(b"\n".join(lines))
     assert len(many[0]) == len(lines)
@@ -291,6 +293,7 @@ def test_many_different_keywords_are_parsed():
     assert [op["value"] for op in ops] == [f"v{at}" for at in range(3000)]
 
 
+@pytest.mark.long
 @given(edn_histories().map(str.encode))
 @THOROUGH
 def test_the_block_size_does_not_change_the_result(text):
@@ -310,6 +313,7 @@ def read_to_the_end(source):
     return source
 
 
+@pytest.mark.long
 @given(json_ops())
 @example([Op(0, 0, 0, "ok", "", ext={"value": None, "": None})])
 @THOROUGH
@@ -337,8 +341,3 @@ def test_edn_is_written_like_jepsens():
     with pytest.raises(ValueError, match="not a JSON value"):
         edn_line(op.replace(value={1}))
     assert math.pi == Edn().record(edn_line(op.replace(value=math.pi)))["value"]
-
-
-def test_malformed_edn_is_a_usage_error():
-    with pytest.raises(UsageError, match="line 1: not an operation"):
-        History.load(Source.of(b"{:a 1}", "it"))

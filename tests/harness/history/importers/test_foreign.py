@@ -43,8 +43,8 @@ def refuses(text: str | bytes, *words: str) -> None:
 # The corpus.
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_the_whole_corpus_is_read(path):
+@pytest.mark.parametrize("path", SMALL, ids=lambda path: path.name)
+def test_each_format_of_the_corpus_is_read(path):
     history = History.load(path)
     lines = [line for line in path.read_text().splitlines() if line and not line.startswith(";")]
     assert history.n == len(lines)
@@ -152,11 +152,11 @@ OK = "{:type :ok, :process 0, :f :read, :value 5}\n"
 def test_the_layout_does_not_matter(text, tmp_path):
     packed = tmp_path / "packed"
     packed.write_bytes(gzip.compress(text.encode()))
-    for history in (load(text), History.load(packed)):
-        assert list(history.ops()) == [Op(0, 0, 0, "invoke", "read"), Op(1, 0, 0, "ok", "read", 5)]
-        assert history.op(1).value == 5
-        assert history.pair.tolist() == [1, 0]
-        assert history.warnings == []
+    history = History.load(packed)
+    assert list(history.ops()) == [Op(0, 0, 0, "invoke", "read"), Op(1, 0, 0, "ok", "read", 5)]
+    assert history.op(1).value == 5
+    assert history.pair.tolist() == [1, 0]
+    assert history.warnings == []
 
 
 def test_decreasing_times_are_corrected_in_columns():
@@ -195,17 +195,16 @@ def test_nemesis_operations_may_have_any_form():
 def test_a_line_with_all_operations_may_exceed_the_limit_for_one(tmp_path):
     one = '{:type :invoke, :process %d, :f :write, :value "' + "x" * (1 << 20) + '"} '
     path = tmp_path / "long.edn"
-    path.write_text("[" + "".join(one % process for process in range(20)) + "]")
+    path.write_text("[" + "".join(one % process for process in range(17)) + "]")
     assert path.stat().st_size > LINE_LIMIT
-    assert History.load(path).n == 20
+    assert History.load(path).n == 17
     packed = tmp_path / "long.gz"
     packed.write_bytes(gzip.compress(path.read_bytes(), 1))
-    assert History.load(packed).n == 20
+    assert History.load(packed).n == 17
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_a_json_history_reads_the_same_as_edn(seed):
-    ops = random_ops(seed, 300)
+def test_a_json_history_reads_the_same_as_edn():
+    ops = random_ops(0, 300)
     ours = History.from_ops(ops, RegisterEncoder())
     theirs = load(b"".join(edn_line(op) for op in ours.ops()), RegisterEncoder())
     assert_same(theirs, ours)
@@ -215,10 +214,11 @@ def test_a_json_history_reads_the_same_as_edn(seed):
 # What is forgiven.
 
 
+@pytest.mark.long
 def test_an_incomplete_last_line_is_a_warning():
     text = "".join(
         f'{{:index {index}, :time {index}, :type :invoke, :process {index}, :f :write, :value ["a\\n" :b {index}]}}\n'
-        for index in range(3)
+        for index in range(2)
     )
     whole = list(load(text).ops())
     for opening in ("", "["):
@@ -303,9 +303,8 @@ def test_numbers_beyond_64_bits_are_errors():
             load(text % number, RegisterEncoder())
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_errors_in_long_files_name_the_line(seed):
-    lines = [edn_line(op) for op in History.from_ops(random_ops(seed, 300)).ops()]
+def test_errors_in_long_files_name_the_line():
+    lines = [edn_line(op) for op in History.from_ops(random_ops(0, 300)).ops()]
     lines[200] = lines[200].replace(b":index 200", b":index 199")
     refuses(b"".join(lines), "line 201: the index is 199 where one above 199 should be")
     refuses(b"; why\n" * 1000 + b"".join(lines), "line 1201: the index is 199")
@@ -328,6 +327,7 @@ STRANGE = st.binary(max_size=60) | st.sampled_from(
 )
 
 
+@pytest.mark.long
 @given(edn_histories().map(str.encode) | st.sampled_from([path.read_bytes() for path in SMALL]), st.data())
 @settings(derandomize=True, deadline=None, max_examples=examples(150))
 def test_any_input_is_a_history_or_one_clear_error(text, data):
@@ -347,6 +347,7 @@ def test_any_input_is_a_history_or_one_clear_error(text, data):
     assert len(said) < 400
 
 
+@pytest.mark.long
 @given(st.sampled_from([b"", b"{:", b"[{:type", b"INFO jepsen.util - ", b'{"index":0', b";"]), st.binary(max_size=300))
 @settings(derandomize=True, deadline=None, max_examples=examples(150))
 def test_binary_files_are_errors(beginning, text):

@@ -1,5 +1,6 @@
 """Generated histories give the same columns in every layout of JSON, whether read at once or object by object."""
 
+import itertools
 import json
 import random
 
@@ -30,10 +31,9 @@ def load(content: bytes, kind: str) -> History:
 
 
 @pytest.mark.parametrize("further_fields", [{}, {"host": "a, b"}])
-@pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.parametrize("kind", json_histories.KINDS)
+@pytest.mark.parametrize(("layout", "kind"), list(zip(LAYOUTS, itertools.cycle(json_histories.KINDS))))
 def test_a_sound_file_is_decoded_at_once_in_every_layout(kind, layout, further_fields, monkeypatch):
-    entries = [entry | further_fields for entry in json_histories.entries(random.Random(1), kind, 60)]
+    entries = [entry | further_fields for entry in json_histories.entries(random.Random(1), kind, 30)]
     expected = load(LAYOUTS["lines"](entries).encode(), kind)
     monkeypatch.setattr(json_file, "_BLOCK", 1000)
     with monkeypatch.context() as patch:

@@ -16,6 +16,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
+from tests.support import properties
 
 MS = 10**6  # nanoseconds
 BEGIN = 1_798_139_101_000  # 2026-12-24T19:05:01Z in milliseconds since 1970
@@ -166,27 +167,22 @@ def as_table(rows: list[dict], draw: random.Random, form: str) -> str:
 
 
 @pytest.mark.parametrize("form", TIMES)
-@pytest.mark.parametrize("seed", range(4))
-def test_a_spreadsheet_gives_the_same_operations_and_verdict_as_json_lines(seed, form, tmp_path):
-    draw = random.Random(f"{seed} {form}")
+def test_a_spreadsheet_has_the_operations_that_a_harness_records(form):
+    draw = random.Random(form)
     rows = draw_rows(draw)
-    ops = as_ops(rows)
+    expected = [(op.time, op.process, op.type, op.f, op.value) for op in as_ops(rows)]
+    assert entries(load(as_table(rows, draw, form))) == expected
+
+
+@pytest.mark.parametrize(("stale", "valid"), [(0, True), (0.5, False)])
+def test_a_spreadsheet_gives_the_same_verdict_as_json_lines(stale, valid, tmp_path):
+    draw = random.Random(1)
+    rows = draw_rows(draw, stale)
     sheet, lines = tmp_path / "table.csv", tmp_path / "history.jsonl"
-    sheet.write_text(as_table(rows, draw, form), "utf-8")
-    lines.write_bytes(b"".join(msgspec.json.encode(op) + b"\n" for op in ops))
-    results, history = judge_file(sheet)
-    expected, _ = judge_file(lines)
-    assert entries(history) == [(op.time, op.process, op.type, op.f, op.value) for op in ops]
-    assert (results.valid, results.models) == (expected.valid, expected.models)
-    assert results.valid in (True, False)
-
-
-def test_the_histories_have_both_verdicts(tmp_path):
-    found = set()
-    for seed in range(8):
-        (tmp_path / f"{seed}.csv").write_text(as_table(draw_rows(random.Random(seed)), random.Random(seed), "seconds"))
-        found.add(judge_file(tmp_path / f"{seed}.csv")[0].valid)
-    assert found == {True, False}
+    sheet.write_text(as_table(rows, draw, "seconds"), "utf-8")
+    lines.write_bytes(b"".join(msgspec.json.encode(op) + b"\n" for op in as_ops(rows)))
+    results, _ = judge_file(sheet)
+    assert (results.valid, results.models) == (valid, judge_file(lines)[0].models)
 
 
 # What has two readings is an error.
@@ -307,7 +303,7 @@ def test_a_process_with_several_operations_at_a_time_becomes_several():
 @pytest.mark.long
 def test_the_order_claims_no_more_than_the_times():
     """All pairs of operations in random tables, with a clock of few ticks."""
-    for seed in range(200):
+    for seed in range(80):
         draw = random.Random(seed)
         rows = []
         for process in range(3):
@@ -477,6 +473,7 @@ def test_anomalies_name_rows(tmp_path):
     assert (history.number(0), history.position(2)) == (4, 4)
 
 
+@pytest.mark.long
 def test_damaged_tables_give_a_history_or_an_error():
     whole = as_table(draw_rows(random.Random(1))[:12], random.Random(1), "German")
     pieces = [
@@ -517,6 +514,7 @@ def test_the_commands_take_names_of_columns(tmp_path, capsys):
         invoke(["check", str(path), "--columns", "start"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "clock",
     [
@@ -528,7 +526,7 @@ def test_the_commands_take_names_of_columns(tmp_path, capsys):
     ids=["whole seconds", "rounded seconds", "exact start", "exact end"],
 )
 def test_a_coarse_clock_never_causes_a_false_alarm(clock, tmp_path):
-    for seed in range(8):
+    for seed in range(2 * properties.SEEDS):
         lines = ["process,f,key,value,outcome,start_s,end_s"]
         for row in draw_rows(random.Random(seed), stale=0):
             start, end = clock(row["start"], row["end"] or 0)

@@ -16,15 +16,16 @@ from quorumquake.harness.history.importers.spreadsheet import (
     values,
 )
 from tests.harness.history.importers.tables import draw_table, readings
+from tests.support import properties
 
 
 def each_alone(keys):
     return np.arange(len(list(keys)))
 
 
-@pytest.mark.parametrize("seeds", [range(50), pytest.param(range(50, 250), marks=pytest.mark.long)])
-def test_rows_together_give_the_same_as_one_by_one(seeds, monkeypatch):
-    tables = [draw_table(random.Random(seed)) for seed in seeds]
+@pytest.mark.long
+def test_rows_together_give_the_same_as_one_by_one(monkeypatch):
+    tables = [draw_table(random.Random(seed)) for seed in range(100 * properties.SEEDS)]
     together = [readings(*table, others=False) for table in tables]
     assert 0.3 < np.mean([len(found) > 1 for found in together]) < 0.8  # the others are refused
     for module in (alike, events, groups, rows):

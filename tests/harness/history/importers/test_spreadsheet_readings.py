@@ -177,22 +177,24 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize("name", CASES)
-def test_the_verdict_or_the_option_that_settles_it(name):
+@pytest.mark.parametrize("name", [name for name, (_, expected) in CASES.items() if isinstance(expected, bool)])
+def test_a_table_whose_readings_agree_has_their_verdict(name):
     text, expected = CASES[name]
-    if isinstance(expected, bool):
-        results = judge(text)
-        assert results.valid is expected
-        again = judge(text, results.reading.columns)
-        assert (again.valid, again.reading) == (expected, results.reading)
-        return
+    assert judge(text).valid is expected
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", [name for name, (_, expected) in CASES.items() if isinstance(expected, dict)])
+def test_a_refusal_names_the_options_that_settle_the_verdict(name):
+    text, expected = CASES[name]
     with pytest.raises(UsageError) as refusal:
         judge(text)
     for option, valid in expected.items():
         assert option in str(refusal.value)
         results = judge(text, option)
         assert results.valid is valid
-        assert judge(text, results.reading.columns).valid is valid
+        again = judge(text, results.reading.columns)
+        assert (again.valid, again.reading.columns) == (valid, results.reading.columns)
 
 
 def test_a_status_404_may_be_a_failure():
@@ -214,9 +216,10 @@ def test_convert_names_the_other_readings(tmp_path):
     assert "unclear=ok" in source.warnings[0]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("header", ["start,end", "start,latency_ms", "end,latency_ms"])
 def test_a_correct_store_with_many_calls_in_each_second_is_valid(header):
-    for seed in range(6):
+    for seed in range(3):
         draw, calls = random.Random(seed), []
         for client in range(3):
             now = 0

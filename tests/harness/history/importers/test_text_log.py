@@ -55,8 +55,9 @@ def read(text: bytes) -> str:
     return repr((found, file.warnings, file.assumed))
 
 
+@pytest.mark.long
 def test_lines_together_give_the_same_as_one_by_one(monkeypatch):
-    texts = [draw_text(random.Random(seed)) for seed in range(300)]
+    texts = [draw_text(random.Random(seed)) for seed in range(150)]
     together = list(map(read, texts))
     monkeypatch.setattr(text_log, "read_columns", lambda _: {})
     assert together == list(map(read, texts))
@@ -70,6 +71,7 @@ def test_an_unusual_value_does_not_change_its_neighbours(value, monkeypatch):
     assert together == read(text)
 
 
+@pytest.mark.long
 def test_values_read_together_are_those_of_edn():
     draw = random.Random(0)
     words = [
