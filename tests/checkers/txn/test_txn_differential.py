@@ -80,7 +80,7 @@ def longer(rng, family, source):
 
 
 @pytest.mark.long
-@settings(max_examples=examples(100), deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(["sound", "isolated"]))
 def test_longer_histories_agree_with_the_definitions(seed, family, source):
     ops = longer(random.Random(seed), family, source)
