@@ -163,6 +163,7 @@ def test_a_sound_record_is_valid_and_restores_the_money(record):
     assert "15 accounts with a total of 800" in verdict.details["measured"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_gives_its_anomaly_and_no_other(record, bug):
     anomaly, plant = BUGS[bug]

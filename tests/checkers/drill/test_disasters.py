@@ -41,6 +41,7 @@ def test_a_sound_recovery_is_valid_and_its_losses_are_figures(recorded, name, lo
     assert run.row.down.seconds.least <= down_s <= run.row.down.seconds.most < run.row.down.seconds.least + 7
 
 
+@pytest.mark.long
 def test_the_csv_file_names_each_lost_torn_and_doubtful_transfer(recorded):
     run = recorded("flashback")
     torn = run.kept()[-1]
@@ -58,6 +59,7 @@ def test_the_csv_file_names_each_lost_torn_and_doubtful_transfer(recorded):
     assert (run.row.aftermath.torn.count, run.row.aftermath.surplus) == (1, -torn["value"]["amount"])
 
 
+@pytest.mark.long
 def test_the_wait_for_the_recovery_counts_as_an_outage_of_the_run(recorded):
     run = recorded("flashback")
     run.check()
@@ -82,6 +84,7 @@ def test_the_timeline_has_the_states_of_pd(recorded):
 # The state sync.
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("place", "sides"), [(0, ["to"]), (-1, ["from", "to"])], ids=["in sync", "in async"])
 def test_sync_covers_each_earlier_acknowledgement(recorded, place, sides):
     run = recorded("sync")
@@ -158,6 +161,7 @@ def test_without_group_commit_both_promises_break(recorded):
     assert ("matches", "early-sync") not in labels(run)
 
 
+@pytest.mark.long
 def test_acknowledgements_of_the_state_async_would_break_async_wait(recorded):
     run = recorded("second-site")
     for entry in run.of_type("state"):
@@ -165,6 +169,7 @@ def test_acknowledgements_of_the_state_async_would_break_async_wait(recorded):
     assert run.check() == (False, ["acknowledged-without-second-site"])
 
 
+@pytest.mark.long
 def test_the_loss_of_the_second_site_permits_no_loss(recorded):
     run = recorded("second-site")
     run.lose(run.kept()[-1])
@@ -202,6 +207,7 @@ def test_an_empty_region_excuses_only_its_own_accounts(recorded):
     assert run.check() == (False, ["wrong-recovery-point"])
 
 
+@pytest.mark.long
 def test_a_flashback_to_the_timestamp_of_pd_promises_nothing(recorded):
     run = recorded("flashback")
     run.lose(run.kept()[0], ["to"])

@@ -79,6 +79,7 @@ def deep_run():
     return list(MessageRecord(RunFolder(Path(__file__).parent / "deep-run")).batches())
 
 
+@pytest.mark.long
 def test_a_real_record_has_only_the_forgotten_lock(deep_run):
     results = check_rules(deep_run, None)
     assert [(found.rule, found.cause, found.count) for found in results.broken] == [("safe-ts", FORGOTTEN_LOCK, 1)]

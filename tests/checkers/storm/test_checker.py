@@ -26,6 +26,7 @@ def verdict(folder, settle=SETTLED):
     return StormChecker(folder).check(History.from_ops(ops, PlainEncoder()), CheckContext())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("settle", "valid"), [(SETTLED, True), ({}, "unknown"), ({"unsettled": ["kv2"]}, "unknown")])
 def test_a_parked_range_passes_only_if_the_final_probes_saw_it_heal(folder, settle, valid):
     MissedMergeSticks().blow(folder, "split b; lose a to 2; merge a b", seconds=20)
@@ -91,6 +92,7 @@ def test_a_removed_replica_is_an_anomaly_only_if_it_serves(folder, program, answ
     assert {anomaly.name for anomaly in found.anomalies} == (set() if valid else {"serving-removed-replica"})
 
 
+@pytest.mark.long
 def test_drawn_programs_on_sound_regions_are_valid(folder):
     Regions().blow(folder)
     found = verdict(folder)

@@ -130,6 +130,7 @@ def test_planted_anomalies_are_found(bank, plant, block):
     assert max(verdict.anomalies[0].ops) >= len(bank.ops) - 4 or block > 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("block", [1, 7])
 def test_an_unknown_transfer_may_take_effect_late(bank, block):
     number = 5000

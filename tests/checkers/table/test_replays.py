@@ -82,6 +82,7 @@ def test_a_planted_error_is_found_and_names_its_store(planted, anomaly, words):
     assert found.about.node in found.explanation
 
 
+@pytest.mark.long
 def test_rows_in_another_order_or_beyond_the_limit_are_wrong():
     def changed(change):
         ops = ops_with()
@@ -99,10 +100,12 @@ def test_rows_in_another_order_or_beyond_the_limit_are_wrong():
     assert "did not belong" in changed(lambda value: value["select"].update(limit=6))
 
 
+@pytest.mark.long
 def test_a_run_without_a_select_after_the_faults_is_unknown():
     assert verdict_on([op for op in ops_with() if not op.value.get("final")]).valid == "unknown"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("damage", [{"parts": None}, {"ts": None}, {"select": {"kind": "join", "ranges": []}}])
 def test_a_malformed_select_is_refused(damage):
     ops = ops_with()

@@ -28,6 +28,7 @@ def path(tmp_path):
     return tmp_path / "history.gz"
 
 
+@pytest.mark.long
 def test_members_count_together_and_the_ratio_can_be_raised(path, monkeypatch):
     path.write_bytes(MEMBER * 4)
     assert Source.open(path).size == 4 * MIB
@@ -44,6 +45,7 @@ def test_a_pipe_has_the_limit(path):
         Source.open(Path(f"/dev/fd/{cat.stdout and cat.stdout.fileno()}"))
 
 
+@pytest.mark.long
 def test_ordinary_content_opens_above_the_floor_and_does_not_pay_for_more(path):
     ordinary = gzip.compress((random.Random(1).randbytes(4096).hex().encode() + b"\n") * 128, 1) * 6
     path.write_bytes(ordinary)

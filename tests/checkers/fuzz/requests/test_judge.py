@@ -123,6 +123,7 @@ def recorded():
     return msgspec.json.Decoder(Trace).decode_lines(content)
 
 
+@pytest.mark.long
 def test_programs_on_a_real_tikv_keep_all_promises():
     traces = recorded()
     assert len(traces) >= 20

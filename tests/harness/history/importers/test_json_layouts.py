@@ -30,6 +30,7 @@ def load(content: bytes, kind: str) -> History:
     return History.load(Source.of(content, "some.json"), KINDS[kind].encoder())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("further_fields", [{}, {"host": "a, b"}])
 @pytest.mark.parametrize(("layout", "kind"), list(zip(LAYOUTS, itertools.cycle(json_histories.KINDS))))
 def test_a_sound_file_is_decoded_at_once_in_every_layout(kind, layout, further_fields, monkeypatch):
