@@ -61,22 +61,23 @@ async def wait_until_ready(
     Raises:
         EnvironmentFailure: the cluster is not ready in time, or ``check_alive`` raises it.
     """
-    deadline = time.monotonic() + READY_S
+    now = asyncio.get_running_loop().time
+    deadline = now() + READY_S
     before: list[PdRegion] = []
-    stable_since = time.monotonic()
+    stable_since = now()
     while True:
         await check_alive()
         missing, regions = await _find_missing(api, stores)
         if regions != before:
             before = regions
-            stable_since = time.monotonic()
+            stable_since = now()
         is_replicated = is_new and all(len(region.voters) == len(region.stores) > 1 for region in regions)
-        if not missing and (is_replicated or time.monotonic() - stable_since >= STABLE_S):
+        if not missing and (is_replicated or now() - stable_since >= STABLE_S):
             return
-        if missing and time.monotonic() - stable_since >= STUCK_S:
+        if missing and now() - stable_since >= STUCK_S:
             with contextlib.suppress(PdError):
                 await _require_space(api, stores, regions)
-        if time.monotonic() > deadline:
+        if now() > deadline:
             reason = missing or "its regions keep changing"
             raise await _failure(api, f"the cluster was not ready within {READY_S:g} s: {reason}")
         await asyncio.sleep(_PAUSE_S)

@@ -1,7 +1,6 @@
 """PD merges small regions after an hour. The stand-in's stores cannot merge, so a PD in memory does it here."""
 
 import asyncio
-import contextlib
 import itertools
 import json
 from types import SimpleNamespace
@@ -13,9 +12,10 @@ from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.pd import operations, readiness
+from quorumquake.cluster.tikv.pd import operations
 from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.core.stored_keys import encode_key
+from tests.cluster.virtual_time import in_virtual_time
 
 ENDS, INSIDE = (b"b", b"y"), (b"d", b"g", b"k")
 
@@ -24,7 +24,6 @@ class Pd:
     def __init__(self):
         self.leaders = {"": 1}  # by the start of the region
         self.ids = {"": 1}
-        self.looks = 0
 
     def borders(self):
         return {key for key in (*ENDS, *INSIDE) if encode_key(key).hex() in self.leaders}
@@ -39,7 +38,6 @@ class Pd:
             self.leaders[starts[order["region_id"]]] = order["to_store_id"]
         if order.get("name") == "merge-region":
             del self.leaders[max(starts[order[f"{end}_region_id"]] for end in ("source", "target"))]
-        self.looks += path in ("/regions", "/regions/key")
         regions = [
             {"id": self.ids[start], "start_key": start, "end_key": end, "leader": {"store_id": self.leaders[start]}}
             | {"peers": [{"store_id": store} for store in (1, 2, 3)]}
@@ -47,14 +45,6 @@ class Pd:
         ]
         about = {"regions": regions, "id": 7, "max-replicas": 3, "name": "pd1"}
         return httpx.Response(200, json=[] if path == "/health" else about)
-
-    async def wait_for_looks(self):
-        """Return when the harness has had the occasion to repair everything, or does not look any more."""
-        wanted = self.looks + 20
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(20):
-                while self.looks < wanted:  # noqa: ASYNC110
-                    await asyncio.sleep(0.001)
 
 
 async def ours(_):
@@ -78,21 +68,19 @@ async def of_the_user(folder):
 def test_the_merges_of_pd_are_undone_and_those_of_a_fault_are_not(start, monkeypatch, tmp_path):
     pd = Pd()
     monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=httpx.MockTransport(pd.answer)))
-    monkeypatch.setattr(operations, "BORDERS_S", 0.001)
-    monkeypatch.setattr(readiness, "STABLE_S", 0)
 
     async def main():
         cluster = await start(tmp_path)
         try:
             assert (await cluster.faults.merge_region(b"g")).verified
-            await pd.wait_for_looks()
+            await asyncio.sleep(2 * operations.BORDERS_S)
             assert pd.borders() == {*ENDS, b"d", b"k"}
             pd.leaders = {"": 1}
-            await pd.wait_for_looks()
+            await asyncio.sleep(2 * operations.BORDERS_S)
             assert pd.borders() == {*ENDS, b"d", b"k"}
             assert set(pd.leaders.values()) == {1, 2, 3}
         finally:
             await cluster.stop()
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
-    asyncio.run(main())
+    in_virtual_time(main())

@@ -3,9 +3,6 @@
 import asyncio
 import inspect
 import socket
-import subprocess
-import sys
-import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +11,7 @@ import pytest
 from quorumquake.cluster.api import ASPECTS, INJECTIONS, KILL_CLIENT, Cluster, Faults, Store
 from quorumquake.cluster.tikv.external import REASON, ExternalCluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from tests.support.forked import quorumquake
 from tests.support.ports import free_port
 
 
@@ -30,25 +28,16 @@ def dead_port() -> int:
 
 
 def run_bank(url: str, folder: Path) -> list[str]:
-    """Run the bank; return the exit code, then its messages."""
-    options = ["--cluster", url, "--out", str(folder)]
-    program = f"""
-        from quorumquake.harness.cli import guarded, invoke
-        code = guarded(lambda: invoke(["run", "bank", "--client", "tikv-client", *{options!r}]))
-        print(code)
-    """
-    done = subprocess.run(
-        [sys.executable, "-c", textwrap.dedent(program)], capture_output=True, text=True, check=True, timeout=300
-    )
-    said = [line for line in done.stderr.splitlines() if line.startswith("quorumquake: ")]
-    return [done.stdout.strip(), *said]
+    """Run the bank, which must blame the environment; return its messages."""
+    done = quorumquake("run", "bank", "--client", "tikv-client", "--cluster", url, "--out", folder)
+    assert done.returncode == ExitCode.ENVIRONMENT, done.stderr
+    return [line for line in done.stderr.splitlines() if line.startswith("quorumquake: ")]
 
 
 @pytest.mark.long
 @pytest.mark.tikv_client
 def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, tmp_path):
-    ended, *said = run_bank(f"pd://127.0.0.1:{dead_port}", tmp_path)
-    assert ended == f"{ExitCode.ENVIRONMENT}"
+    said = run_bank(f"pd://127.0.0.1:{dead_port}", tmp_path)
     assert len(said) == 1
     assert said[0].startswith(f"quorumquake: no PD answers at 127.0.0.1:{dead_port} ")
     assert ".rs" not in said[0]
@@ -58,8 +47,7 @@ def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, t
 @pytest.mark.long
 @pytest.mark.tikv_client
 def test_a_frozen_pd_causes_a_timeout(silent_port, tmp_path):
-    ended, *said = run_bank(f"pd://127.0.0.1:{silent_port}", tmp_path)  # the client itself would wait forever
-    assert ended == f"{ExitCode.ENVIRONMENT}"
+    said = run_bank(f"pd://127.0.0.1:{silent_port}", tmp_path)  # the client itself would wait forever
     assert f"127.0.0.1:{silent_port} (no response within 8 s)" in said[0]
 
 
@@ -83,10 +71,10 @@ def test_all_faults_but_killing_clients_are_refused_with_the_reason():
 
 def test_an_external_cluster_implements_the_interface():
     cluster: Cluster = ExternalCluster("pd://127.0.0.1:1,127.0.0.1:2")
-    store: Store = cluster.store("client-0")
+    client: Store = cluster.store("client-0")
 
     async def main() -> str:
-        await store.close()  # never connected
+        await client.close()  # never connected
         await cluster.stop()
         return type(asyncio.get_running_loop()).__module__
 

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from quorumquake.cluster.api import evictions
 from quorumquake.cluster.api.drill import SeenStores
 from quorumquake.cluster.tikv import cluster as tikv_cluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd import readiness
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.tikv.test_borders import INSIDE, Pd
+from tests.cluster.virtual_time import in_virtual_time
 
 
 class Lookout:
@@ -44,9 +44,7 @@ class PdWithoutTransfers(Pd):
 @pytest.fixture
 def start(monkeypatch):
     """Return a function that starts a kept cluster, and returns its warnings."""
-    monkeypatch.setattr(readiness, "STABLE_S", 0)
-    monkeypatch.setattr(readiness, "SPREAD_S", 0.2)
-    monkeypatch.setattr(evictions, "_LOOK_S", 0)
+    monkeypatch.setattr(readiness, "SPREAD_S", 1)  # each question costs CPU time
 
     async def warnings_of(pd, lookout):
         monkeypatch.setattr(
@@ -61,7 +59,7 @@ def start(monkeypatch):
             await cluster.stop()
         return cluster.facts.get("start_warnings", [])
 
-    return lambda pd, lookout: asyncio.run(warnings_of(pd, lookout))
+    return lambda pd, lookout: in_virtual_time(warnings_of(pd, lookout))
 
 
 def test_an_eviction_is_ended_once_the_score_has_fallen(start):

@@ -1,16 +1,15 @@
 """The layout of a cluster, the pause program, and the error without an engine."""
 
-import gc
+import asyncio
 import ipaddress
-import os
 import platform
 import signal
 import subprocess
 import tarfile
-import time
 from io import BytesIO
 from pathlib import Path
 
+import psutil
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -22,6 +21,8 @@ from quorumquake.harness.config.given_options import docker_options, read_option
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.stored_keys import encode_key
+from quorumquake.harness.system.aio import until_true
+from tests.support.ports import free_port
 
 
 def options(**given):
@@ -75,6 +76,10 @@ def test_invalid_options_are_refused(given_options, message):
         options(**given_options)
 
 
+def reaches(process, status):
+    return asyncio.run(until_true(lambda: psutil.Process(process.pid).status() == status, 60, 0.001))
+
+
 @pytest.mark.skipif(
     platform.machine() not in {"x86_64", "aarch64"}, reason="there is no pause program for this machine"
 )
@@ -84,13 +89,11 @@ def test_the_pause_program_sleeps_until_it_is_killed(tmp_path: Path):
         (tmp_path / "pause").chmod(archive.getmember("pause").mode)
     process = subprocess.Popen([tmp_path / "pause"])
     try:
-        time.sleep(0.3)
-        assert process.poll() is None
-        ticks = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-        assert ticks == ["0", "0"]
-        os.kill(process.pid, signal.SIGCONT)
-        time.sleep(0.1)
-        assert process.poll() is None
+        assert reaches(process, psutil.STATUS_SLEEPING)
+        process.send_signal(signal.SIGSTOP)
+        assert reaches(process, psutil.STATUS_STOPPED)
+        process.send_signal(signal.SIGCONT)
+        assert reaches(process, psutil.STATUS_SLEEPING)
     finally:
         process.kill()
         assert process.wait() == -signal.SIGKILL
@@ -109,10 +112,8 @@ def test_encoded_keys_keep_their_order(left, right):
     assert len(encode_key(left)) % 9 == 0
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK leaves a socket open
-@pytest.mark.parametrize("where", ["unix:///no/such/socket", "tcp://127.0.0.1:1"])
-def test_without_an_engine_the_error_says_what_to_do(where, monkeypatch):
-    monkeypatch.setenv("DOCKER_HOST", where)
+@pytest.mark.parametrize("where", ["unix://{folder}/no-engine", "tcp://127.0.0.1:{port}"])
+def test_without_an_engine_the_error_says_what_to_do(where, monkeypatch, tmp_path):
+    monkeypatch.setenv("DOCKER_HOST", where.format(folder=tmp_path, port=free_port()))
     with pytest.raises(EnvironmentFailure, match=r"no Docker engine answers .* install and start it"):
         Engine()
-    gc.collect()

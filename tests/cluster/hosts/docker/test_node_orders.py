@@ -2,7 +2,6 @@
 
 import asyncio
 import threading
-import time
 from types import SimpleNamespace
 
 import docker.errors
@@ -13,6 +12,10 @@ from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import cluster as module
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.system.aio import shield
+from tests.cluster.virtual_time import in_virtual_time
+
+SLOW_S = 3  # to stop a server
 
 
 class SlowApi:
@@ -23,7 +26,6 @@ class SlowApi:
         self.exists = True
         self.needs_s = 1  # how long the server would take to end after SIGTERM
         self.exit_code = 0
-        self.stopping = threading.Event()
 
     def inspect_container(self, _container):
         if not self.exists:
@@ -36,8 +38,6 @@ class SlowApi:
         self.running = True
 
     def stop(self, _container, timeout):
-        self.stopping.set()
-        time.sleep(0.3)
         self.running = False
         self.exit_code = 0 if self.needs_s < timeout else 137
 
@@ -50,7 +50,11 @@ def api():
 @pytest.fixture
 def engine(api):
     async def call(function, *arguments, **options):
-        return await asyncio.to_thread(function, *arguments, **options)
+        async def complete():
+            await asyncio.sleep(SLOW_S if function.__name__ == "stop" else 0)
+            return function(*arguments, **options)
+
+        return await shield(asyncio.create_task(complete()))  # as a thread, it goes on if its caller is cancelled
 
     return SimpleNamespace(api=api, call=call, close=lambda: None)
 
@@ -66,53 +70,54 @@ def node(engine, layout):
     return DockerCluster(engine, layout, "existing").servers["pd1"]
 
 
-def test_a_cancelled_stop_does_not_stop_a_server_that_starts_later(api, node):
+def test_a_cancelled_stop_does_not_stop_a_server_that_starts_later(node):
     async def main():
         stop = asyncio.create_task(node.order("stop"))
-        await asyncio.to_thread(api.stopping.wait)
+        await asyncio.sleep(1)
         stop.cancel()
         with pytest.raises(asyncio.CancelledError):
             await stop
         assert (await node.order("start")).status == "running"
-        await asyncio.sleep(0.5)
+        await asyncio.sleep(2 * SLOW_S)
         return await node.state()
 
-    assert asyncio.run(main()).status == "running"
+    assert in_virtual_time(main()).status == "running"
 
 
-def test_a_call_that_is_cancelled_while_it_waits_has_no_effect(api, node):
+def test_a_call_that_is_cancelled_while_it_waits_has_no_effect(node):
     async def main():
         stop = asyncio.create_task(node.order("stop"))
-        await asyncio.to_thread(api.stopping.wait)
+        await asyncio.sleep(1)
         start = asyncio.create_task(node.order("start"))
         await asyncio.sleep(0.01)
         start.cancel()
         assert (await stop).status == "dead"
         return await node.state()
 
-    assert asyncio.run(main()).status == "dead"
+    assert in_virtual_time(main()).status == "dead"
 
 
 @pytest.mark.parametrize(("needs_s", "graceful"), [(22, True), (600, False)])
 def test_a_stop_waits_for_tikv_and_says_whether_it_was_graceful(api, engine, layout, needs_s, graceful):
     api.needs_s = needs_s
     cluster = DockerCluster(engine, layout, "existing")
-    evidence = asyncio.run(cluster.faults.stop("kv1"))
+    evidence = in_virtual_time(cluster.faults.stop("kv1"))
     assert evidence.verified
     assert evidence.measured["graceful"] is graceful
 
 
 def test_killing_a_missing_server_is_harmless(api, node):
     api.exists = False
-    assert asyncio.run(node.order("kill")).status == "gone"
+    assert in_virtual_time(node.order("kill")).status == "gone"
 
 
 def test_a_network_that_is_being_created_during_an_interruption_is_removed(engine, layout, monkeypatch):
-    begun, there = threading.Event(), []
+    engine.call = asyncio.to_thread
+    begun, stopped, there = threading.Event(), threading.Event(), []
 
     def create_network(_engine, name, *_, **__):
         begun.set()
-        time.sleep(0.3)
+        stopped.wait(30)
         there.append(name)
 
     async def nothing(*_):
@@ -126,11 +131,14 @@ def test_a_network_that_is_being_created_during_an_interruption_is_removed(engin
 
     async def main():
         start = asyncio.create_task(cluster.start([]))
-        await asyncio.to_thread(begun.wait, 30)
+        await asyncio.to_thread(begun.wait, 60)
         start.cancel()
         with pytest.raises(asyncio.CancelledError):
             await start
-        await cluster.stop()
+        try:
+            await cluster.stop()
+        finally:
+            stopped.set()
 
     cluster.run(main())
     assert begun.is_set()

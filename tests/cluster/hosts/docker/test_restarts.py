@@ -1,6 +1,5 @@
 """Servers that give up while they start: the harness starts them again, unless a fault holds them down."""
 
-import asyncio
 import time
 
 import pytest
@@ -12,6 +11,7 @@ from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
+from tests.cluster.virtual_time import in_virtual_time
 
 PANIC = '[FATAL] [server.rs:429] ["failed to get timestamp from PD"] [backtrace="0: x"]'
 WRONG = [  # as TiKV and PD report it
@@ -104,11 +104,11 @@ def made(monkeypatch, engine, pd=None):
 def test_a_store_that_gives_up_after_a_fault_is_started_until_it_serves(monkeypatch, log):
     engine = Engine(kv1=[log, log])
     cluster = made(monkeypatch, engine)
-    evidence = asyncio.run(cluster.faults.start("kv1"))
+    evidence = in_virtual_time(cluster.faults.start("kv1"))
     assert evidence.verified
     assert evidence.measured["answers"] is True
     assert engine.starts == ["kv1"] * 3
-    (found,) = asyncio.run(cluster.find_exits(0))
+    (found,) = in_virtual_time(cluster.find_exits(0))
     assert (found.node, found.failed_starts, found.recovered) == ("kv1", 2, True)
 
 
@@ -123,17 +123,17 @@ def test_a_store_that_had_served_before_a_fault_may_give_up_after_it(monkeypatch
         assert evidence.verified
         assert engine.starts == ["kv1"] * 3
 
-    asyncio.run(main())
+    in_virtual_time(main())
 
 
 def test_a_store_starts_when_pd_hands_out_timestamps(monkeypatch):
     pd = Pd(elects_after=3)
     engine = Engine()
     cluster = made(monkeypatch, engine, pd)
-    asyncio.run(cluster.faults.start("kv1"))
+    in_virtual_time(cluster.faults.start("kv1"))
     assert pd.elects_after == -1
     # PD itself waits for nothing.
-    asyncio.run(cluster.faults.start("pd1"))
+    in_virtual_time(cluster.faults.start("pd1"))
     assert pd.elects_after == -1
     assert engine.starts == ["kv1", "pd1"]
 
@@ -149,7 +149,7 @@ def test_a_store_that_gave_up_waits_for_pd(monkeypatch):
             await cluster.find_exits(0)
             assert len(engine.starts) == starts
 
-    asyncio.run(main())
+    in_virtual_time(main())
 
 
 def test_a_fault_holds_a_server_down_that_gave_up_before(monkeypatch):
@@ -166,7 +166,7 @@ def test_a_fault_holds_a_server_down_that_gave_up_before(monkeypatch):
         assert (await cluster.faults.start("kv1")).verified  # the fault ends
         assert engine.starts == ["kv1"] * 3
 
-    asyncio.run(main())
+    in_virtual_time(main())
 
 
 @pytest.mark.parametrize(("signal", "cause", "starts"), [("SIGSEGV", "crash", 2), ("SIGKILL", "other", 1)])
@@ -182,7 +182,7 @@ def test_a_server_that_ends_after_it_has_served_is_started_again_only_if_it_cras
         assert (found.cause, found.failed_starts, found.restarted is None) == (cause, 0, starts == 1)
         assert engine.starts == ["kv1"] * starts
 
-    asyncio.run(main())
+    in_virtual_time(main())
 
 
 def check_start(cluster, attempts=20):
@@ -194,7 +194,7 @@ def check_start(cluster, attempts=20):
         for _ in range(attempts):
             await cluster.servers.check(said.append)
 
-    asyncio.run(main())
+    in_virtual_time(main())
     return said
 
 

@@ -27,6 +27,7 @@ from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_s
 from quorumquake.nemesis.blast_radius import admit
 from quorumquake.nemesis.fault import Injection
 from quorumquake.nemesis.situation import NotApplicable
+from tests.cluster.virtual_time import in_virtual_time
 from tests.support.properties import examples
 
 URL = "pd://127.0.0.1:1"
@@ -183,7 +184,7 @@ def test_a_merge_takes_no_region_with_keys_of_others(monkeypatch, key, merged):
     orders = []
     api = scoped_api(monkeypatch, {"/regions/key": {"regions": regions}}, orders)
     api.keys = (b"b", b"e")
-    asyncio.run(PdFaults(api, str).merge_region(key))
+    in_virtual_time(PdFaults(api, str).merge_region(key))
     assert [(order["source_region_id"], order["target_region_id"]) for order in orders] == merged
 
 
@@ -196,9 +197,8 @@ def test_tiflash_and_tombstones_are_no_nodes_and_a_store_that_is_down_degrades_t
     api = scoped_api(monkeypatch, {"/stores": {"stores": [{"store": each} for each in stores]}})
     (found,) = asyncio.run(api.servers())
     assert (found.unit, found.ports, found.logs) == ("tikv-20160.service", (20160, 20180), ())
-    monkeypatch.setattr("quorumquake.cluster.tikv.pd.scoped.SETTLE_S", 0.01)
     with pytest.raises(EnvironmentFailure, match="degraded: the store a:20160 is Down"):
-        asyncio.run(api.require_sound())
+        in_virtual_time(api.require_sound())
 
 
 def test_a_service_can_have_nodes_of_any_role(tmp_path):

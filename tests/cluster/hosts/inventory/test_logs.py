@@ -15,6 +15,7 @@ from quorumquake.cluster.hosts.inventory.ssh import Ssh
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.cli.hosts_commands import examine_nodes
 from quorumquake.harness.core.errors import EnvironmentFailure
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the scripts are for hosts with Linux")
 
@@ -61,7 +62,7 @@ def host(tmp_path, monkeypatch):
 
 
 def file_with(folder, logs):
-    node = 'role = "tikv"\naddress = "127.0.0.1"\nports = [1]\nreach = "ssh://host"\nunit = "tikv"'
+    node = f'role = "tikv"\naddress = "127.0.0.1"\nports = [{free_port()}]\nreach = "ssh://host"\nunit = "tikv"'
     (folder / "hosts.toml").write_text(f"[nodes.kv1]\n{node}\nlogs = {[str(folder / log) for log in logs]}")
     return folder / "hosts.toml"
 

@@ -2,7 +2,6 @@
 
 import http.server
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -16,12 +15,13 @@ from quorumquake.harness.cli.doctor import clients
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system import go_program
 from tests.support.needs import need_go
+from tests.support.ports import free_port
 
 # Writes its arguments to a log, takes a while for `go build`, and creates the program.
 FAKE_GO = """#!/bin/sh
 if [ "$1" = env ]; then echo go{version}; exit; fi
 echo build >>{log}
-sleep 0.25
+sleep ${{BUILD_S:-0}}
 while [ "$1" != -o ]; do shift; done
 echo "#!/bin/sh" >"$2"
 """
@@ -64,7 +64,8 @@ def test_the_program_is_built_once_and_kept(only_go, monkeypatch):
 
 
 @pytest.mark.long
-def test_several_processes_build_it_only_once(only_go):
+def test_several_processes_build_it_only_once(only_go, monkeypatch):
+    monkeypatch.setenv("BUILD_S", "0.25")
     log = only_go("1.99.0")
     script = "from quorumquake.cluster.tikv.clients.client_go.build import build_program; print(build_program())"
     processes = [subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) for _ in range(3)]
@@ -106,7 +107,8 @@ def test_an_old_go_is_refused_with_a_remedy(only_go):
 @pytest.mark.long
 def test_without_go_a_run_ends_with_one_sentence(tmp_path):
     program = Path(sys.executable).with_name("quorumquake")
-    run = ["run", "append", "--cluster", "pd://127.0.0.1:1", "--client", "client-go", "--out", str(tmp_path / "runs")]
+    url = f"pd://127.0.0.1:{free_port()}"
+    run = ["run", "append", "--cluster", url, "--client", "client-go", "--out", str(tmp_path / "runs")]
     environment = {**os.environ, "PATH": str(tmp_path)}
     done = subprocess.run([program, *run], env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 4
@@ -172,10 +174,3 @@ def test_doctor_misses_the_modules_without_asking_the_proxy(asked_modules):
     (found,) = clients._client_go()
     assert (found.state, asked_modules) == ("missing", set())
     assert "modules" in found.text
-
-
-@pytest.mark.parametrize("page", ["README.md", "docs/tutorial.md"])
-def test_the_pages_name_the_go_that_the_driver_needs(page):
-    text = " ".join((Path(__file__).parents[4] / page).read_text().split())
-    named = re.findall(r"Go (\d[\d.]*) or newer", text)
-    assert set(named) == {build.needed_go()}

@@ -29,6 +29,7 @@ async def get(stores, key):
     return await (await stores.open().begin("optimistic")).get(key)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("key", "how"),
     [
@@ -91,7 +92,7 @@ def test_a_pause_of_the_harness_is_no_hang(stores, monkeypatch):
         await driver.greeted()
         reply = driver.call(stores.open().request("get", timeout_s=0.01, keys=[b"silent"]))
         time.sleep(0.2)  # noqa: ASYNC251 (the pause)
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0.02)  # however late this ends, its timer precedes that of the third tick
         assert not reply.done()
 
     asyncio.run(work())
@@ -120,7 +121,7 @@ def test_restarts_slow_down(monkeypatch):
             with pytest.raises(DriverFailed):
                 await get(stores, b"x")
         third = asyncio.create_task(get(stores, b"x"))
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(0)
         await stores.close()
         with pytest.raises(UnavailableBeforeCommit, match="closed"):
             await third

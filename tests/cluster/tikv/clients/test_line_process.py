@@ -12,9 +12,10 @@ from quorumquake.cluster.tikv.clients.client_go.fuzz import interpreter
 from quorumquake.cluster.tikv.clients.client_go.line_process import NoReply
 from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import until_true
 from tests.support.programs import program_of
 
-HANG = "time.sleep(60)"
+HANG = "time.sleep(600)"
 PROGRAM = program_of("1 put a")
 
 
@@ -113,9 +114,15 @@ def test_missing_records_have_a_reason(read, code, step_ms, message):
         asyncio.run(read(code, step_ms=step_ms))
 
 
-def test_a_cancelled_reading_ends_its_process(read):
-    with pytest.raises(TimeoutError):
-        asyncio.run(asyncio.wait_for(read(HANG), 0.2))
+def test_a_cancelled_reading_ends_its_process(read, tmp_path):
+    async def main():
+        reading = asyncio.create_task(read(f"open('{tmp_path}/asked', 'w'); {HANG}"))
+        assert await until_true((tmp_path / "asked").exists, 60, 0.005)
+        reading.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await reading
+
+    asyncio.run(main())
 
 
 def test_numbered_calls_go_on_after_a_timeout(script, monkeypatch):
@@ -125,7 +132,7 @@ def test_numbered_calls_go_on_after_a_timeout(script, monkeypatch):
                 patch.setattr(numbered_calls, "_GRACE_S", 0)
                 with pytest.raises(EnvironmentFailure, match="not answered"):
                     await calls.ask("ping", 0.01)
-            assert (await calls.ask("ping", 1)).id == 2
+            assert (await calls.ask("ping", 60)).id == 2
 
     code = """input()\nfor n in 1, 2: print('{"outcome": "served", "id": %d}' % n, flush=True)\n"""
     asyncio.run(main(script(code + HANG)))

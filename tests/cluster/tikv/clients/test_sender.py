@@ -36,7 +36,7 @@ def run(tmp_path):
     """Return a function that runs a coroutine function with a sender."""
 
     async def with_sender(use):
-        scripted = Sender([sys.executable, "-c", SCRIPT], None, tmp_path / "sender.log")
+        scripted = Sender([sys.executable, "-S", "-c", SCRIPT], None, tmp_path / "sender.log")
         try:
             await use(scripted)
         finally:

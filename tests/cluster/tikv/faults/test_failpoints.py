@@ -20,6 +20,7 @@ from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.journal_healing import heal_from_journal
 from quorumquake.nemesis.schedule import Schedule
+from tests.support.ports import free_port
 
 ACTION = re.compile(r"(?:\d+%)?(?:(\d+)\*)?(sleep|return|print|panic)(?:\((.*)\))?")
 SPLIT, SAVE = "apply_before_split", "raft_before_save"
@@ -161,6 +162,6 @@ def test_a_build_without_failpoints_is_refused(store, monkeypatch):
     assert "no failpoints" in store.do("start-failpoint-delay").error  # as after an upgrade
     assert not store.do("stop-failpoint-delay").error
     monkeypatch.setattr(failpoints, "OPEN_S", 0)
-    for ability in (store.failpoints, StoreFailpoints(store.cluster.servers, store.read_log, port=0)):
+    for ability in (store.failpoints, StoreFailpoints(store.cluster.servers, store.read_log, port=free_port())):
         with pytest.raises(EnvironmentFailure, match="my/tikv:1 has no failpoints"):
             asyncio.run(ability.require("my/tikv:1"))

@@ -1,6 +1,5 @@
 """What an outage asks of PD, which is a mock here."""
 
-import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, call
 
@@ -8,6 +7,7 @@ from quorumquake.cluster.tikv.faults.outages import TikvOutages
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, Preloaded
 from quorumquake.cluster.tikv_in_docker.dry_run import AssumedDockerCluster
 from quorumquake.harness.run.plan import make_spec
+from tests.cluster.virtual_time import in_virtual_time
 
 
 def cluster_with_mock():
@@ -26,9 +26,9 @@ def test_pd_gives_a_store_up_only_while_it_is_retired():
     api.regions.side_effect = [[old, old, new], [old, new, new], [new, new, new]]
     api.preloaded.side_effect = [Preloaded(replicas={1: left, 2: 9}) for left in (5, 1, 0)]
     outages = TikvOutages(cluster, AsyncMock())
-    asyncio.run(outages.retire("kv1"))
-    assert asyncio.run(outages.readmit("kv1")).measured == {"replicas_replaced": 7, "replicas_left": 0}
-    assert asyncio.run(outages.readmit("kv1")).verified
+    in_virtual_time(outages.retire("kv1"))
+    assert in_virtual_time(outages.readmit("kv1")).measured == {"replicas_replaced": 7, "replicas_left": 0}
+    assert in_virtual_time(outages.readmit("kv1")).verified
     assert api.change_setting.await_args_list == [
         call("max-store-down-time", duration) for duration in ("25s", "30m0s")
     ]
@@ -40,7 +40,7 @@ def test_a_member_is_removed_after_the_election_and_loses_its_data_once():
     renew = AsyncMock()
     outages = TikvOutages(cluster, renew)
     for step in (outages.retire, outages.readmit, outages.readmit):
-        assert asyncio.run(step("pd1")).verified
+        assert in_virtual_time(step("pd1")).verified
     cluster.api.remove_member.assert_awaited_once_with("pd1")
     renew.assert_awaited_once_with("pd1")
     assert cluster.layout.joining_command("pd1")[-1] == "--join=http://{1},http://{2}".format(*cluster.pd_addresses)

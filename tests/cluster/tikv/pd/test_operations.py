@@ -8,10 +8,10 @@ import pytest
 
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.faults import handovers
-from quorumquake.cluster.tikv.pd import operations
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.pd.operations import PdFaults, drain_store
 from quorumquake.harness.core.stored_keys import encode_key
+from tests.cluster.virtual_time import in_virtual_time
 
 
 class Pd:
@@ -60,20 +60,18 @@ class Pd:
         self.orders -= set(regions)
 
 
-def test_a_store_leaves_although_pd_was_moving_replicas_to_it(monkeypatch):
-    monkeypatch.setattr(operations, "DRAIN_S", 0.01)
+def test_a_store_leaves_although_pd_was_moving_replicas_to_it():
     pd = Pd(carries_out=True)
     pd.orders = {1, 2}
-    assert asyncio.run(drain_store(pd, "10.0.0.2:20160")).verified
+    assert in_virtual_time(drain_store(pd, "10.0.0.2:20160")).verified
     assert pd.left == [2]
 
 
 @pytest.mark.parametrize("carries_out", [True, False])
 @pytest.mark.parametrize("operation", ["merge_region", "transfer_region"])
-def test_no_order_is_left(operation, carries_out, monkeypatch):
-    monkeypatch.setattr(operations, "OPERATION_S", 0.01)
+def test_no_order_is_left(operation, carries_out):
     pd = Pd(carries_out)
-    evidence = asyncio.run(getattr(PdFaults(pd, str), operation)(b"z"))
+    evidence = in_virtual_time(getattr(PdFaults(pd, str), operation)(b"z"))
     assert evidence.verified is carries_out
     assert pd.orders == set()
 
@@ -92,7 +90,7 @@ class ForgetfulPd(Pd):
 
 @pytest.mark.parametrize(("forgets", "verified"), [(1, True), (100, False)])
 def test_a_scheduler_that_a_new_leader_has_forgotten_is_ordered_again(forgets, verified):
-    assert asyncio.run(PdFaults(ForgetfulPd(forgets), str).shuffle("hot-region", on=True)).verified == verified
+    assert in_virtual_time(PdFaults(ForgetfulPd(forgets), str).shuffle("hot-region", on=True)).verified == verified
 
 
 class PdWithADeafStore(Pd):
@@ -111,10 +109,9 @@ class PdWithADeafStore(Pd):
             self.found = [msgspec.structs.replace(self.found[0], leader=store)]
 
 
-def test_a_leader_moves_to_another_store_if_the_first_does_not_answer(monkeypatch):
-    monkeypatch.setattr(operations, "TAKE_OVER_S", 0.01)
+def test_a_leader_moves_to_another_store_if_the_first_does_not_answer():
     pd = PdWithADeafStore()
-    assert asyncio.run(PdFaults(pd, str).transfer_region_leader(b"z")).verified
+    assert in_virtual_time(PdFaults(pd, str).transfer_region_leader(b"z")).verified
     assert (pd.asked, pd.orders) == ([2, 3], set())
 
 
@@ -122,16 +119,15 @@ def test_a_leader_moves_to_another_store_if_the_first_does_not_answer(monkeypatc
 def test_no_order_is_left_after_a_timeout(operation):
     pd = Pd(carries_out=False)
     with pytest.raises(TimeoutError):
-        asyncio.run(asyncio.wait_for(getattr(PdFaults(pd, str), operation)(b"z"), 0.05))
+        in_virtual_time(asyncio.wait_for(getattr(PdFaults(pd, str), operation)(b"z"), 0.05))
     assert pd.orders == set()
 
 
 @pytest.mark.parametrize(("store", "verified"), [(3, True), (2, False)])
-def test_a_hand_over_replaces_an_earlier_order_and_leaves_none(store, verified, monkeypatch):
-    monkeypatch.setattr(handovers, "HAND_OVER_S", 0.01)
+def test_a_hand_over_replaces_an_earlier_order_and_leaves_none(store, verified):
     pd = PdWithADeafStore()
     pd.orders = {1}
-    evidence = asyncio.run(handovers.Handovers(pd, str).hand_over(b"z", f"10.0.0.{store}:20160"))
+    evidence = in_virtual_time(handovers.Handovers(pd, str).hand_over(b"z", f"10.0.0.{store}:20160"))
     assert (evidence.verified, pd.orders) == (verified, set())
 
 
@@ -143,5 +139,5 @@ def test_an_order_goes_to_further_members_unless_the_leader_has_refused_it(text,
     transport = httpx.MockTransport(lambda _: httpx.Response(500, text=text))
     monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=transport))
     with pytest.raises(PdError) as raised:
-        asyncio.run(PdApi(["pd1:1", "pd2:1", "pd3:1"]).merge(7, 8))
+        in_virtual_time(PdApi(["pd1:1", "pd2:1", "pd3:1"]).merge(7, 8))
     assert str(raised.value).count(text) == members

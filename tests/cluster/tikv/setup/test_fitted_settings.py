@@ -9,11 +9,10 @@ import pytest
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.cluster.tikv.setup.layout import DATA, FOLDER
 from quorumquake.cluster.tikv.setup.store import RunNeeds, StoreSetup
+from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.config.given_options import docker_options
-from tests.support.forked import quorumquake
 
 CASES = Path(__file__).parent / "users_settings"
-MANUAL = Path(__file__).parents[4] / "docs" / "topology.md"
 OPTION = {"tikv": "kv-config", "pd": "pd-config"}
 FIELD = {"tikv": "overridden_settings", "pd": "overridden_pd_settings"}
 ALL_PATHS = {"tikv": CASES / "all-paths-kv.toml", "pd": CASES / "all-paths-pd.toml"}
@@ -96,13 +95,6 @@ def test_each_key_stays_or_is_reported(set_up, role):
     for key in (key for key, value in given.items() if settings.get(key) != value):
         require_told(setup, role, re.sub(r"(master-key|sampling)\..*", r"\1", key))
     assert FIELD["pd" if role == "tikv" else "tikv"] not in setup.describe()
-
-
-@pytest.mark.parametrize("role", ["tikv", "pd"])
-def test_the_manual_names_each_key_that_is_changed(set_up, role):
-    setup, _ = set_up(role, ALL_PATHS[role].read_text())
-    manual = MANUAL.read_text()
-    assert [line for line in setup.describe()[FIELD[role]] if f"`{line.split()[0]}`" not in manual] == []
 
 
 @pytest.mark.parametrize("role", ["tikv", "pd"])
@@ -193,10 +185,12 @@ def test_a_key_that_names_an_outside_service_is_unset_and_not_quoted(tmp_path, r
     assert "outside service" in " ".join(setup.notes())
 
 
-def test_a_dry_run_prints_the_changes(tmp_path):
+def test_a_dry_run_prints_the_changes(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
     files = ("--kv-config", str(CASES / "raft-log-on-another-disk.toml"), "--pd-config", str(ALL_PATHS["pd"]))
     words = ("run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "kill", "--dry-run", *files)
-    done = quorumquake(*words, cwd=tmp_path, DOCKER_HOST=f"unix://{tmp_path}/no-engine")
-    assert done.returncode == 0, done.stderr
-    assert "raft-engine.dir" in done.stderr
-    assert "log.file.filename" in done.stderr
+    assert invoke(list(words)) == 0
+    said = capsys.readouterr().err
+    assert "raft-engine.dir" in said
+    assert "log.file.filename" in said

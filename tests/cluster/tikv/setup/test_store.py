@@ -11,7 +11,7 @@ from quorumquake.cluster.tikv.settings.refused import refusal_in
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.run.clusters import needs_of, without_engine
+from quorumquake.harness.run.clusters import needs_of
 from quorumquake.harness.run.fault_planning import topology_of
 from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
 
@@ -21,17 +21,14 @@ V2 = "[storage]\napi-version = 2\nenable-ttl = true\n"
 
 
 @pytest.fixture
-def spec_with(tmp_path, monkeypatch):
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
-
+def spec_with(tmp_path, assumed_engine):
     def make(text=None, workload="bank", **options):
         if text is not None:
             (file := tmp_path / "tikv.toml").write_text(text)
             options["kv_config"] = file
         return make_spec(workload, **{"cluster": "docker", "client": "client-go", "nemesis": "none"} | options)
 
-    with without_engine(lambda _: None):
-        yield make
+    return make
 
 
 def set_up(spec, limits=LARGE):
@@ -142,7 +139,7 @@ def test_faults_are_drawn_for_the_replicas_in_the_file_of_pd(spec_with, tmp_path
 @pytest.mark.parametrize(("lease", "is_safe"), [("9s", False), ("8s700ms", False), ("8s600ms", True), ("50ms", True)])
 def test_a_lease_without_a_margin_allows_no_drift(spec_with, lease, is_safe):
     assert (why_no_drift({"raftstore": {"raft-store-max-leader-lease": lease}}) == "") == is_safe
-    plan = plan_run(spec_with(f"raftstore.raft-store-max-leader-lease = '{lease}'", nemesis="all", time_limit="10m"))
+    plan = plan_run(spec_with(f"raftstore.raft-store-max-leader-lease = '{lease}'", nemesis="all", time_limit="6m"))
     if "clock" in plan.spec.nemesis:  # it needs root
         assert ("clock-drift" in plan.selection.kinds) == is_safe
         assert ("lease" in plan.selection.skipped.get("clock-drift", "")) != is_safe
