@@ -135,6 +135,8 @@ def _replace_everywhere(functions: Mapping[Callable[..., Any], Callable[..., Any
     by_id = {id(old): new for old, new in functions.items()}
     for module in list(sys.modules.values()):
         names = getattr(module, "__dict__", {})
+        if by_id.keys().isdisjoint(map(id, list(names.values()))):
+            continue  # nearly all modules, without a loop in Python
         for name, value in list(names.items()):
             if id(value) in by_id:
                 names[name] = by_id[id(value)]

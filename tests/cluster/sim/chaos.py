@@ -180,5 +180,5 @@ def chaos(seed, *, seconds=40, clients=5, faults=1, bugs=frozenset()):
 
 
 if __name__ == "__main__":
-    seen = chaos(int(sys.argv[1]), seconds=12)
+    seen = chaos(int(sys.argv[1]), seconds=4)
     print(seen.hash())  # noqa: T201

@@ -92,8 +92,8 @@ async def thread():
 
 @app.get("/connection")
 async def connection():
-    with socket.socket() as client:
-        client.connect(("127.0.0.1", 1))
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
+        client.connect(server.getsockname())
 
 
 @app.get("/sleep")

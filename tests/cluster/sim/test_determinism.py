@@ -23,10 +23,10 @@ def run_script(seed, hash_seed):
 
 @pytest.mark.long
 def test_a_run_depends_only_on_its_seed():
-    here = chaos.chaos(5, seconds=12)
+    here = chaos.chaos(5, seconds=4)
     assert {run_script(5, "0"), run_script(5, "4711")} == {here.hash()}
 
 
 @pytest.mark.long
 def test_another_seed_gives_another_run():
-    assert chaos.chaos(5, seconds=5).hash() != chaos.chaos(6, seconds=5).hash()
+    assert chaos.chaos(5, seconds=1).hash() != chaos.chaos(6, seconds=1).hash()

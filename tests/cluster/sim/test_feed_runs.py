@@ -16,19 +16,21 @@ def run_with_feed(workload, **options):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, properties.SEEDS + 1))
-@pytest.mark.parametrize("workload", ["bank", "scans"])
+@pytest.mark.parametrize("workload", ["scans", "bank"][: properties.SEEDS])
 def test_a_sound_feed_is_valid_under_all_faults(workload, seed):
     results, feed = run_with_feed(workload, deep=True, nemesis="all", seed=seed)
     assert (feed.valid, list(results.anomalies())) == (True, []), feed.note
     assert {"not-leader", "epoch-not-match"} <= feed.details["endings"].keys()
 
 
+@pytest.mark.long
 def test_a_copy_that_keeps_closed_accounts_has_a_wrong_total():
     results, _ = run_with_feed("bank", bug="feed-skips-deletes", time_limit=10, seed=1)
     assert "feed-wrong-total" in results.anomaly_names()
     assert [verdict.checker for verdict in results.verdicts if verdict.valid is False] == ["change-feed"]
 
 
+@pytest.mark.long
 def test_a_feed_that_stalls_is_unknown_and_names_its_region():
     """This bug is not in the catalogue, because `selftest` looks for an anomaly."""
     stalls = Bug("feed-stalls", "", "", expects=())

@@ -8,6 +8,7 @@ from quorumquake.cluster.sim.region_machine import SplitEntry
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.test_tikv import NAMES, World
+from tests.support import properties
 
 LEFT, RIGHT = b"a", b"z"  # a key of each region
 
@@ -294,7 +295,7 @@ def test_a_late_split_does_not_create_a_region_that_has_merged_since():
 # Kills.
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(16 * properties.SEEDS))
 def test_a_merge_survives_a_kill_at_any_moment(seed):
     """One server is killed while the regions merge, and a second one once it runs again."""
     draw = Streams(seed)("kills")

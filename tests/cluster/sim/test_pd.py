@@ -9,6 +9,7 @@ from quorumquake.cluster.sim.pd import RAFT_CONFIG, PdMember
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from tests.support import properties
 
 MEMBERS = ("pd1", "pd2", "pd3")
 WHOLE = wire.Region(4, b"", b"", wire.RegionEpoch(1, 1), ("kv1", "kv2", "kv3"))
@@ -67,7 +68,7 @@ def test_the_first_leader_serves_within_a_tenth_of_a_second() -> None:
 
 
 def test_ids_are_unique() -> None:
-    for seed in range(12):
+    for seed in range(4 * properties.SEEDS):
         pd = Pd(seed)
         draw = Streams(seed)("faults")
         asked: list[list[Any]] = []

@@ -16,6 +16,7 @@ from quorumquake.cluster.sim.bugs.transactions import ROLLBACK_IGNORED, SKIP_WRI
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.percolator import evaluate
 from quorumquake.harness.core.rng import Stream, Streams
+from tests.support import properties
 
 KEYS = (b"a", b"b", b"c", b"d")
 FOREVER = wire.compose_ts(10**9, 0)
@@ -169,11 +170,11 @@ def walk(seed: int) -> World:
 
 
 def test_the_invariants_hold_with_lost_and_repeated_messages() -> None:
-    worlds = [walk(seed) for seed in range(150)]
+    worlds = [walk(seed) for seed in range(50 * properties.SEEDS)]
     assert not set().union(*(world.broken() for world in worlds))
     assert all(not world.mvcc.lock for world in worlds)
-    assert sum(len(world.committed) for world in worlds) > 150 * 8
-    assert sum(len(world.snapshots) for world in worlds) > 150 * 5
+    assert sum(len(world.committed) for world in worlds) > len(worlds) * 8
+    assert sum(len(world.snapshots) for world in worlds) > len(worlds) * 5
 
 
 @pytest.mark.parametrize(

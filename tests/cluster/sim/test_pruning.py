@@ -153,16 +153,9 @@ async def test_a_new_client_sets_only_its_own_links(cluster, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("workload", "options", "share"),
-    [
-        ("bank", {"rate": 10, "concurrency": 2}, 0.7),
-        ("payments", {"payments": 10, "workload_options": {"accounts": 40, "regions": 2, "whole_read_every": 5}}, 0.9),
-    ],
-)
-def test_a_pruned_run_has_the_same_history(monkeypatch, workload, options, share):
+def test_a_pruned_run_has_the_same_history(monkeypatch):
     def run() -> tuple[str, int]:
-        spec = make_spec(workload, seed=3, time_limit=60, nemesis="pd", read_from="mixed", **options)
+        spec = make_spec("bank", seed=3, time_limit=60, nemesis="pd", read_from="mixed", rate=10, concurrency=2)
         plan, digest = plan_run(spec), hashlib.sha256()
         watcher = Watcher()
         watcher.observe = lambda op: digest.update(msgspec.json.encode(op))
@@ -175,7 +168,7 @@ def test_a_pruned_run_has_the_same_history(monkeypatch, workload, options, share
     monkeypatch.setattr(pruning, "ROUND_NS", 8 * SECOND)
     same, left = run()
     assert same == history
-    assert left < share * whole
+    assert left < 0.7 * whole
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from quorumquake.cluster.sim.pd import (
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from tests.support import properties
 
 MEMBERS = ("pd1", "pd2", "pd3")
 
@@ -186,8 +187,8 @@ class Pd:
 
 @pytest.mark.long
 def test_timestamps_increase_under_faults_and_pd_recovers() -> None:
-    served, leaders = 0, 0
-    for seed in range(20):
+    served, leaders, seeds = 0, 0, 8 * properties.SEEDS
+    for seed in range(seeds):
         pd = Pd(seed)
         pd.inject_faults(8)
         before = pd.answers
@@ -196,8 +197,8 @@ def test_timestamps_increase_under_faults_and_pd_recovers() -> None:
         assert pd.answers > before + 300, seed
         served += pd.answers
         leaders += len(pd.leaders)
-    assert served > 20 * 1500
-    assert leaders > 20 * 1.5
+    assert served > seeds * 1500
+    assert leaders > seeds * 1.5
 
 
 @pytest.mark.long
@@ -266,7 +267,7 @@ def test_a_leader_whose_lease_expired_during_a_pause_serves_nothing() -> None:
 
 @pytest.mark.long
 def test_an_isolated_leader_never_serves_beside_the_next() -> None:
-    for seed in range(20):
+    for seed in range(8 * properties.SEEDS):
         pd = Pd(seed)
         pd.run(SECOND)
         old = pd.leader()

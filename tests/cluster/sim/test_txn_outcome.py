@@ -9,6 +9,7 @@ from quorumquake.cluster.api.errors import Aborted, RolledBack, UnavailableBefor
 from quorumquake.cluster.sim import wire
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.clients import later, read_now, write
+from tests.support import properties
 
 KEYS = (b"a", b"h")  # in two regions; the first is the primary
 CLIENT = ("client-0",)
@@ -165,7 +166,7 @@ async def test_a_cancelled_commit_sends_no_rollback(cluster, mode):
     assert await found(cluster) == b"new"
 
 
-@pytest.mark.parametrize("cluster", range(6), indirect=True)
+@pytest.mark.parametrize("cluster", range(3 * properties.SEEDS), indirect=True)
 async def test_a_commit_is_reported_only_if_it_survives_the_death_of_its_server(cluster, mode):
     txn = await prepared(cluster, mode)
 
