@@ -9,10 +9,10 @@ import pytest
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.faults import Place
 from quorumquake.harness.core.time import SECOND
-from quorumquake.nemesis import aimed_faults
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import PlannedFault
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+from tests.cluster.virtual_time import in_virtual_time
 from tests.nemesis.test_schedule_generator import play
 
 STORES = ("kv1", "kv2", "kv3", "kv4")
@@ -49,14 +49,7 @@ class Stage:
 
     def perform(self, kind, change):
         situation = Situation(self, Topology(("pd1",), STORES, keys=1), [b"k"], requests=self, under=self.under)
-        return asyncio.run(FAULTS[kind].perform({"id": 2, "key": 0, "change": change}, situation))
-
-
-@pytest.fixture(autouse=True)
-def hurried(monkeypatch):
-    monkeypatch.setattr(aimed_faults.DeafLeader, "LATE_MS", 1)
-    monkeypatch.setattr(aimed_faults, "CATCH_S", 0.05)
-    monkeypatch.setattr(aimed_faults, "AGAIN_S", 0.01)
+        return in_virtual_time(FAULTS[kind].perform({"id": 2, "key": 0, "change": change}, situation))
 
 
 @pytest.mark.parametrize(
@@ -87,8 +80,7 @@ def test_the_fault_is_in_force_when_the_change_is_ordered(kind, change, ordered,
     assert evidence.measured["changed_at_ms"] <= evidence.measured["lasted_ms"]
 
 
-def test_a_change_after_the_end_of_the_fault_does_not_verify_it(monkeypatch):
-    monkeypatch.setattr(aimed_faults, "CHANGE_S", 0.05)
+def test_a_change_after_the_end_of_the_fault_does_not_verify_it():
     assert not Stage(ends_when_lifted=True).perform("open-locks", "snapshot")[1].verified
 
 
@@ -137,19 +129,16 @@ def test_it_aims_again_if_pd_moves_the_region_before_the_order(before):
     assert stage.orders == [("kv4", [(("kv1", "kv3", "kv4"), "kv2")], set())]
 
 
-@pytest.mark.parametrize(("settle_s", "change"), [(60, "snapshot"), (0, "transfer")])
-def test_a_snapshot_waits_a_while_for_a_store_that_can_take_it(monkeypatch, settle_s, change):
-    monkeypatch.setattr(aimed_faults, "SETTLE_S", settle_s)
-    assert Moved({"spare": []}, {}).perform("open-locks", "snapshot")[1].measured["change"] == change
+@pytest.mark.parametrize(("looks", "change"), [(1, "snapshot"), (1000, "transfer")])
+def test_a_snapshot_waits_a_while_for_a_store_that_can_take_it(looks, change):
+    assert Moved(*[{"spare": []}] * looks, {}).perform("open-locks", "snapshot")[1].measured["change"] == change
 
 
-def test_it_takes_a_moving_region_if_none_settles(monkeypatch):
-    monkeypatch.setattr(aimed_faults, "SETTLE_S", 0.05)
+def test_it_takes_a_moving_region_if_none_settles():
     assert Moved(MOVING).perform("deaf-leader", "transfer")[1].verified
 
 
-def test_no_change_is_ordered_while_no_request_waits(monkeypatch):
-    monkeypatch.setattr(aimed_faults, "SEARCH_S", 0.2)
+def test_no_change_is_ordered_while_no_request_waits():
     stage = Stage(waiting=0)
     with pytest.raises(NotApplicable):
         stage.perform("late-heir", "transfer")

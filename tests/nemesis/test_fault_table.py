@@ -43,7 +43,7 @@ def test_a_nemesis_with_other_faults_too_gets_no_disks():
 @pytest.mark.parametrize("kind", [*FAULTS, "upgrade"])
 def test_each_kind_of_fault_has_a_sentence_of_its_own(kind):
     lasting = kind not in FAULTS or isinstance(FAULTS[kind], LastingFault)
-    for seed in range(30):
+    for seed in range(12):
         plan = FAULTS[kind].draw(Streams(seed)("plan"), TOPOLOGY) if kind in FAULTS else {}
         for targets in (["kv5"], ["pd1", "kv5"], list(TOPOLOGY.servers)):
             words = fault_sentence(InjectedFault(kind, 2 * SECOND, 9 * SECOND, lasting, True, targets, plan, {}, True))

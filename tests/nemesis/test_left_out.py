@@ -22,6 +22,7 @@ from quorumquake.nemesis.schedule import (
     tightened,
 )
 from quorumquake.nemesis.situation import Topology
+from tests.support import properties
 from tests.support.forked import quorumquake
 
 DISRUPTIVE = {"partition", "kill", "stop", "pause", "membership"}
@@ -66,7 +67,7 @@ def test_a_named_fault_stays_and_takes_the_time_of_the_others(limit_s):
 @pytest.mark.parametrize("limit_s", [10, 30, 60, 120, 190, 300])
 def test_each_nemesis_that_stays_begins_in_time_and_no_stop_outlasts_the_run(limit_s):
     limit = limit_s * SECOND
-    for seed in SEEDS:
+    for seed in range(8 * properties.SEEDS):
         names = kept(seed, limit_s)
         kinds = [kind for name in sorted(names) for kind in NEMESES[name].kinds]
         timing = {"interval_ns": 5 * SECOND, "limit_ns": limit, "calm_end_ns": short_run_calm_ns(limit)}

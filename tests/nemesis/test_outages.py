@@ -53,6 +53,7 @@ def test_a_drawn_outage_outlasts_the_bound_and_meets_no_other_fault(options):
     assert not plan_run(dataclasses.replace(plan.spec, faults=faults)).notes
 
 
+@pytest.mark.long
 def test_outages_run_alone_and_keep_their_length_beyond_the_time_limit(tmp_path):
     plan = scenario(
         written("pause", 1, 30, on="kv1"),

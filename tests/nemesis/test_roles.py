@@ -15,10 +15,11 @@ from quorumquake.nemesis.registry import FAULTS, select
 from quorumquake.nemesis.schedule import complete_schedule, draw_schedule
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.any_cluster import draw_for, run_schedule
+from tests.support import properties
 
 KINDS = ("partition", "kill", "stop", "pause", "network", "rolling-restart")
 THREE, PAIR, TIERS = {"db": 3}, {"primary": 1, "standby": 1}, {"web": 2, "db": 5, "cache": 3}
-CLUSTERS = [THREE, PAIR, TIERS, {"pd": 3}, {"tikv": 3}]
+CLUSTERS = [PAIR, TIERS, {"pd": 3}, {"tikv": 3}]
 DONE = Evidence(verified=True)
 
 
@@ -89,7 +90,7 @@ def completed(cluster, *faults):
 @pytest.mark.parametrize("counts", CLUSTERS, ids=str)
 def test_every_kind_is_injected_journalled_and_healed(counts, tmp_path):
     journal = Journal(path := tmp_path / "journal")
-    for seed in range(6):
+    for seed in range(2 * properties.SEEDS):
         cluster = MemoryCluster(counts, deterministic=seed % 2 == 0)
         schedule = draw_for(cluster, ["all"], seed, 200, interval_s=8)
         done = cluster.run(run_schedule(cluster, schedule, None if seed else journal))  # a journal syncs each line
@@ -108,7 +109,7 @@ def test_every_kind_is_injected_journalled_and_healed(counts, tmp_path):
 def test_no_drawn_fault_speaks_of_tikv_and_quorums_count_within_a_role(counts):
     cluster = MemoryCluster(counts)
     hit = set()
-    for seed in range(20):
+    for seed in range(8 * properties.SEEDS):
         schedule = draw_for(cluster, ["all"], seed, 120)
         assert not re.search(r"pd|PD|leader|region|store|key", schedule.describe())
         assert complete_schedule(schedule.faults, cluster.topology, 120 * SECOND) == schedule

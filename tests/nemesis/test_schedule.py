@@ -16,6 +16,7 @@ from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.schedule_builder import REPEAT_AFTER_NS, REST_NS
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.any_cluster import ZONES
+from tests.support import properties
 
 TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES, tick_ms=1000)
 
@@ -286,7 +287,7 @@ def test_the_schedule_of_a_seed_does_not_change():
 
 @pytest.mark.parametrize("kind", FAULTS)
 def test_every_kind_can_be_described(kind):
-    for seed in range(20):
+    for seed in range(3 * properties.SEEDS):
         lines = draw(seed, [kind]).describe().splitlines()
         assert lines
         assert all(kind in line for line in lines)

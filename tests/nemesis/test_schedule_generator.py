@@ -19,6 +19,7 @@ from quorumquake.nemesis.schedule_generator import (
     ScheduleGenerator,
 )
 from quorumquake.nemesis.situation import Topology
+from tests.support import properties
 
 TRANSFER = PlannedFault(1, "pd-transfer", 5 * SECOND, 0, {})
 PAUSE = PlannedFault(2, "pause", 6 * SECOND, 5 * SECOND, {"on": "one", "nodes": ["kv1"]})
@@ -102,7 +103,7 @@ def test_a_kind_that_was_never_verified_starts_even_after_its_planned_stop():
     assert done[-2:] == [(14, "start-pause"), (15, "stop-pause")]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(5 * properties.SEEDS))
 def test_every_start_is_followed_by_one_stop(seed):
     kinds = [kind for kind, fault in FAULTS.items() if fault.in_all and not fault.beyond_assumptions]
     topology = Topology(("pd1", "pd2", "pd3"), tuple(f"kv{i}" for i in range(1, 6)), keys=8, boundaries=(2, 4, 6))

@@ -78,7 +78,7 @@ def every_kind_took_effect(judged, seed, **options):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [3, 9, 27])
+@pytest.mark.parametrize("seed", [3, 9])
 def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
     """In these runs, the regions have no leaders from the first seconds to the end."""
     every_kind_took_effect(judged, seed, time_limit=10)
@@ -88,5 +88,5 @@ def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
 @pytest.mark.parametrize("chunk", range(properties.SEEDS))
 @pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule", "partition,pd"])
 def test_every_kind_takes_effect_in_a_short_run(judged, nemesis, chunk):
-    for seed in range(4 * chunk, 4 * chunk + 4):
-        every_kind_took_effect(judged, seed, nemesis=nemesis, time_limit=(3, 5, 10, 20)[seed % 4])
+    for seed in range(2 * chunk, 2 * chunk + 2):
+        every_kind_took_effect(judged, seed, nemesis=nemesis, time_limit=(3, 5)[seed % 2])

@@ -15,6 +15,7 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 
 
+@pytest.mark.long
 def test_writes_are_slow_only_while_the_syncs_are(judged):
     plan = {"on": "stores", "nodes": ["kv1", "kv2", "kv3"], "delay_ms": 50}
     schedule = Schedule((PlannedFault(1, "disk-latency", SECOND, 2 * SECOND, plan),))
@@ -30,6 +31,7 @@ def test_writes_are_slow_only_while_the_syncs_are(judged):
     assert [median(each) > 50 * MILLISECOND for each in took.values()] == [False, True, False]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("on", "role"), [("pd-leader", "pd"), ("region-leader", "kv")])
 def test_a_delay_of_ten_seconds_is_verified_and_no_anomaly(judged, on, role):
     topology = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3"), keys=1)

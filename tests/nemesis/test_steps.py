@@ -2,6 +2,7 @@
 
 import heapq
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -52,6 +53,7 @@ def steps(draw):
     return draw(st.permutations(tables))
 
 
+@pytest.mark.long
 @settings(max_examples=60, deadline=None)
 @given(steps(), st.sets(st.integers(1, 8), max_size=2), st.integers(0, 3), st.booleans())
 def test_each_step_begins_exactly_when_its_order_says(tables, failing, took_s, in_a_row):

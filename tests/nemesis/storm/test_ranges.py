@@ -18,6 +18,7 @@ def folder(tmp_path):
     return RunFolder(tmp_path)
 
 
+@pytest.mark.long
 def test_sound_regions_heal_after_each_drawn_program_and_keep_no_rule(folder):
     model = Regions()
     outcomes = Counter(each.outcome for each in model.blow(folder, seconds=120, ranges=4))
