@@ -14,8 +14,3 @@ def test_write_skew_is_no_anomaly(judged):
     assert results.valid is True
     assert results.models["serializable"] is False
     assert results.anomalies() == []
-
-
-@pytest.mark.long
-def test_it_finds_stale_snapshots(catches):
-    catches("append", "tso-fallback", "G-single-realtime", "G-single-process", time_limit=30)

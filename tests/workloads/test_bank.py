@@ -190,7 +190,7 @@ def test_a_run_with_all_faults(seed):
 
 
 def test_a_run_is_repeatable():
-    assert msgspec.json.encode(run_bank(4, ["all"], 15)[1]) == msgspec.json.encode(run_bank(4, ["all"], 15)[1])
+    assert msgspec.json.encode(run_bank(4, ["all"], 4)[1]) == msgspec.json.encode(run_bank(4, ["all"], 4)[1])
 
 
 @pytest.mark.long

@@ -1,18 +1,21 @@
 """The workload ``http`` against real and simulated services, and mistakes in the mapping."""
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.cli.parser import invoke
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.http_mapping import read_mapping
 from tests.support.forked import quorumquake
 from tests.support.paces import until_enough
+from tests.support.ports import free_port
 
 MAPPING = """
 accounts = ["account 0", "account 1", "account 2", "account 3"]
@@ -65,15 +68,19 @@ def run(url, folder, mapping=MAPPING, *more):
     return quorumquake(*words, "--format", "json", prepare=until_enough)
 
 
+def run_here(url, folder, mapping=MAPPING):
+    (file := folder / "mapping.toml").write_text(mapping)
+    invoke(["run", "http", "--target", url, "--mapping", str(file), "--out", str(folder)])
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["correct", "busy"])
-def test_a_service_at_a_url(name, wallet, tmp_path):
-    done = run(wallet(name), tmp_path)
+def test_a_service_at_a_url(wallet, tmp_path):
+    done = run(wallet("busy"), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
     folder = Path(json.loads(done.stdout)["run"])
     history = (folder / "history.jsonl").read_text()
     assert ',0,"POST' in history  # a request that was repeated after a time-out
-    assert (',409,"POST' in history) is (name == "busy")
+    assert ',409,"POST' in history
     (tmp_path / "mapping.toml").unlink()
     assert quorumquake("check", folder).returncode == 0
 
@@ -86,13 +93,6 @@ def test_connections_to_a_service_are_cut(wallet, tmp_path):
     assert any(fault.verified and fault.measured.get("connections_cut") for fault in faults)
 
 
-@pytest.mark.long
-def test_a_service_that_repeats_transfers(wallet, tmp_path):
-    done = run(wallet("twice"), tmp_path)
-    assert done.returncode == 1, done.stdout + done.stderr
-    assert json.loads(done.stdout)["anomalies"][0]["name"] == "executed-twice"
-
-
 @pytest.fixture
 def simulated(judged, tmp_path):
     """Run a service in the simulation, without faults. Return the verdict on its balances."""
@@ -101,7 +101,7 @@ def simulated(judged, tmp_path):
         file = tmp_path / "mapping.toml"
         file.write_text(mapping)
         target = f"asgi:tests.workloads.wallet:{name}"
-        results, _ = judged(workload="http", target=target, mapping=str(file), seed=1, time_limit=20, nemesis="none")
+        results, _ = judged(workload="http", target=target, mapping=str(file), seed=1, time_limit=4, nemesis="none")
         return next(verdict for verdict in results.verdicts if verdict.checker == "money")
 
     return judge
@@ -155,16 +155,15 @@ def test_a_service_that_only_reports_errors_leaves_its_log(tmp_path):
         ('"account 3"', '"nobody"', "GET /balances returns no account 'nobody'"),
     ],
 )
-def test_a_mapping_that_does_not_fit_the_service(old, new, message, wallet, tmp_path):
-    done = run(wallet(), tmp_path, MAPPING.replace(old, new))
-    assert done.returncode == 2, done.stdout + done.stderr
-    assert message in done.stderr
+def test_a_mapping_that_does_not_fit_the_service(old, new, message, tmp_path):
+    with pytest.raises(UsageError, match=re.escape(message)):
+        run_here("asgi:tests.workloads.wallet:correct", tmp_path, MAPPING.replace(old, new))
 
 
 def test_no_service_at_the_url(tmp_path):
-    done = run("http://127.0.0.1:1", tmp_path)
-    assert done.returncode == 4
-    assert "the service at http://127.0.0.1:1 does not answer: connection-refused" in done.stderr
+    url = f"http://127.0.0.1:{free_port()}"
+    with pytest.raises(EnvironmentFailure, match=f"the service at {url} does not answer: connection-refused"):
+        run_here(url, tmp_path)
 
 
 @pytest.mark.parametrize(

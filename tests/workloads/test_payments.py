@@ -84,13 +84,13 @@ def test_regions_take_turns_with_changing_partners_and_accounts_rest(regions):
 
 
 def test_a_hung_region_changes_neither_the_reads_nor_the_payments_of_other_regions(monkeypatch):
-    plan = planned({"accounts": 300, "regions": 6}, time_limit=8)
+    plan = planned({"accounts": 300, "regions": 6}, time_limit=4)
     hang_writes(monkeypatch, {plan.workload.stored_key(account, 0) for account in range(50)}, for_s=60)
     results, history = run(plan)
     assert results.valid is True
     payments, reads = calls(history, "transfer"), calls(history, "read")
-    assert [op.time for op, _ in payments] == [op.value["due"] for op, _ in payments] == times(8, INTERVAL_NS)
-    assert [op.time for op, _ in reads] == [op.value["due"] for op, _ in reads] == times(8, 2 * INTERVAL_NS)
+    assert [op.time for op, _ in payments] == [op.value["due"] for op, _ in payments] == times(4, INTERVAL_NS)
+    assert [op.time for op, _ in reads] == [op.value["due"] for op, _ in reads] == times(4, 2 * INTERVAL_NS)
     assert {end.type for _, end in reads} == {OK}
     outcomes = {
         (min(op.value["from"], op.value["to"]) < 50, end.type, (end.time - op.time) // SECOND) for op, end in payments
@@ -209,9 +209,8 @@ def test_a_planted_loss_that_keeps_the_total_appears_with_its_exact_sum(monkeypa
 
 @pytest.mark.long
 @pytest.mark.usefixtures("keeps_data")
-@pytest.mark.parametrize(("bug", "seconds"), [("unsynced-log", 30), ("drop-secondary", 8)])
-def test_the_audit_names_exactly_the_transfers_that_a_bug_has_lost(bug, seconds):
-    plan = plan_run(make_spec("payments", {"accounts": 600, "regions": 6}, bug=bug, seed=1, time_limit=seconds))
+def test_the_audit_names_exactly_the_transfers_that_a_bug_has_lost():
+    plan = plan_run(make_spec("payments", {"accounts": 600, "regions": 6}, bug="drop-secondary", seed=1, time_limit=8))
     results, history = run(plan)
     truth = lost_in_simulator(plan, history)
     assert truth

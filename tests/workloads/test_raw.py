@@ -24,6 +24,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
 from quorumquake.reports.words.verdicts import headline
+from tests.support import properties
 from tests.workloads.raw_model import Model, history_on
 
 AT_PD = {"cluster": "pd://127.0.0.1:1", "client": "client-go"}  # no test connects to it
@@ -139,14 +140,14 @@ def test_a_value_that_is_no_list_of_keys_is_refused():
         verdicts_on(one_after_another(("put", 1, OK, {})))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(properties.SEEDS))
 @pytest.mark.parametrize(("lost", "expected"), [(0, {}), (0.2, OF_LIBRARY)])
 def test_a_sound_store_is_never_blamed(seed, lost, expected):
     assert blamed(history_on(PaddedStore(Model(seed, lost), Padding("20")), 400, seed)) == expected
 
 
 class Saboteur(Model):
-    """From the 600th call on, it acknowledges some calls of one kind without making them."""
+    """From the 150th call on, it acknowledges some calls of one kind without making them."""
 
     def __init__(self, call):
         super().__init__(0, 0.05)
@@ -154,14 +155,15 @@ class Saboteur(Model):
 
     async def raw(self, call, pairs, limit=None):
         self.calls += 1
-        if call == self.call and self.calls > 600 and self.random.random() < 0.3:
+        if call == self.call and self.calls > 150 and self.random.random() < 0.3:
             return RawAnswer([], [1] * (1 if call == "cas" else len(pairs)))
         return await super().raw(call, pairs, limit)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("call", ["get", "batch-get", "scan", "put", "batch-put", "delete", "batch-delete", "cas"])
 def test_a_store_that_skips_a_call_is_blamed_among_repeated_writes(call):
-    assert blamed(history_on(Saboteur(call), 1000)) == OF_TIKV
+    assert blamed(history_on(Saboteur(call), 400)) == OF_TIKV
 
 
 @pytest.mark.long
@@ -235,6 +237,7 @@ class EndsKeysAtZero(Model):
         return super().apply(key.rstrip(b"\0"), *rest)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("store", "expected"), [(Model, {}), (OffByOne, OF_TIKV), (EndsKeysAtZero, OF_TIKV)])
 def test_only_extreme_arguments_show_a_mistake_at_an_edge(store, expected):
     assert blamed(history_on(store(1, 0), 300, keys=20)) == {}

@@ -10,21 +10,28 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import AWAIT_REPLICAS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.workloads.recovery import Recovery, RecoveryInTime
 
 SHORT = {"workload": "recovery", "nemesis": "all", "time_limit": 8, "rate": 40}
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 3, 9, 10])
+@pytest.mark.parametrize("seed", [1, 9, 10])
 def test_a_short_run_goes_on_until_the_cluster_has_recovered(judged, seed):
     results, history = judged(**SHORT, seed=seed)
     assert next(each for each in results.verdicts if each.checker == "recovery").valid is True
     assert recovery_times(history).throughput is not None
 
 
-def test_a_run_that_ends_before_the_longest_time_is_undecided(judged):
-    _, history = judged(**SHORT, seed=3)
+@pytest.fixture(scope="module")
+def history():
+    return simulate_and_judge(make_spec(**SHORT, seed=3))[1]
+
+
+@pytest.mark.long
+def test_a_run_that_ends_before_the_longest_time_is_undecided(history):
     times = recovery_times(history)
     end = int(history.time[-1]) - times.observed
     ops = [op for op in history.ops() if op.time < end + times.success]
@@ -54,8 +61,8 @@ def test_an_unverified_fault_may_have_caused_the_outage(excuses, valid):
     assert verdict.valid is valid, verdict
 
 
-def test_the_wait_for_regions_to_settle_is_no_time_without_recovery(judged):
-    _, history = judged(**SHORT, seed=3)
+@pytest.mark.long
+def test_the_wait_for_regions_to_settle_is_no_time_without_recovery(history):
     end = int(history.time[-1])
     wait = [Op(0, at, "nemesis", "info", SETTLE, {}) for at in (end, end + 90 * SECOND)]
     longer = History.from_ops([*history.ops(), *wait], Recovery({"keys": 1}, "run").encoder())

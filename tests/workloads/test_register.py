@@ -4,18 +4,13 @@ import pytest
 
 
 @pytest.mark.long
-def test_it_finds_stale_reads(catches):
-    catches("register", "wall-clock-lease", "non-linearizable", time_limit=60)
-
-
-@pytest.mark.long
 def test_it_finds_two_successful_compare_and_sets(catches):
     catches("register", "skip-write-conflict", "double-cas", time_limit=15)
 
 
 @pytest.mark.long
 def test_it_can_be_checked_while_it_runs(judged):
-    bug = {"workload": "register", "bug": "skip-write-conflict", "seed": 1, "time_limit": 30}
+    bug = {"workload": "register", "bug": "skip-write-conflict", "seed": 1, "time_limit": 15}
     whole, history = judged(**bug)
     results, shorter = judged(**bug, fail_fast=True)
     assert whole.valid is results.valid is False

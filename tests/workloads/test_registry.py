@@ -22,6 +22,7 @@ def test_workloads_are_named_after_their_modules():
         assert workload.name == name
 
 
+@pytest.mark.long
 def test_starting_a_run_imports_one_workload():
     lookup = "from quorumquake.workloads.parts.registry import workload_class; workload_class('set')"
     code = f"{lookup}; import sys; print(*sys.modules)"

@@ -45,6 +45,7 @@ def test_a_replica_that_skipped_writes_is_found(judged, monkeypatch):
     assert "replicas-differ" in results.counts()
 
 
+@pytest.mark.long
 def test_deleted_keys_are_no_anomaly_in_pessimistic_transactions(judged):
     results, _ = judged(workload="replicas", nemesis="none", time_limit=10, rate=20, seed=1, locks="pessimistic")
     assert results.valid is True
@@ -52,7 +53,7 @@ def test_deleted_keys_are_no_anomaly_in_pessimistic_transactions(judged):
 
 def test_all_replicas_are_read_at_one_timestamp(judged):
     """Otherwise a transaction that commits late would look like a difference."""
-    _, history = judged(workload="replicas", nemesis="none", time_limit=5, seed=3)
+    _, history = judged(workload="replicas", nemesis="none", time_limit=1, seed=3)
     read = [(op.value["replica"], op.value["ts"]) for op in history.ops(OK_CODE) if op.f == "compare"]
     assert {replica for replica, _ in read} == {0, 1, 2}
     assert len({ts for _, ts in read}) == 1

@@ -1,8 +1,10 @@
 """Every workload against every saboteur. The table in saboteurs.md has the verdict of each cell.
 
 A new workload is tested before it has a row there: it must notice every saboteur that finds something to strike.
+One with a row meets three saboteurs, and all of them if ``QUORUMQUAKE_SEEDS`` is above 1.
 """
 
+import os
 from pathlib import Path
 from unittest import mock
 
@@ -35,6 +37,7 @@ SHORT = {"seed": 1, "nemesis": "none", "time_limit": 2, "rate": 50, "nodes": 3}
 FINAL_NS = 5 * SECOND  # then the final phase gives up
 NOTHING_TO_STRIKE = {"one key": {"part"}, "no keys": {"drops", "part", "denies", "absent"}}  # and in which columns
 HARMLESS = {("http", "denies"): "retries"}  # the only cells that are valid although the saboteur has struck
+NOTICED = ("invalid", "unknown")
 OPTIONS = {
     "http": {
         "time_limit": 5,
@@ -104,15 +107,31 @@ def cell_of(workload, column):
     return "invalid¹" if {checker for _, checker in found} == {"snapshots"} else "invalid"
 
 
+def columns_for(workload):
+    """The saboteurs take turns among the workloads. Each workload meets the one that fails its final reads."""
+    table = documented()
+    if workload not in table or os.environ.get("QUORUMQUAKE_SEEDS", "1") != "1":  # a recipe runs this file alone
+        return list(SABOTEURS)
+    *noticed, last = (column for column, cell in table[workload].items() if cell.startswith(NOTICED))
+    turn = list(table).index(workload)
+    return [noticed[turn % len(noticed)], noticed[(turn + len(noticed) // 2) % len(noticed)], last]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("workload", SIMULATED)
-def test_a_workload_notices_every_saboteur(workload):
+def test_a_workload_notices_its_saboteurs(workload):
     results, _ = run(workload, saboteurs.Saboteur())
     assert results.valid is True, results.verdicts
-    row = {column: cell_of(workload, column) for column in SABOTEURS}
+    row = {column: cell_of(workload, column) for column in columns_for(workload)}
     print(f"| `{workload}` | {' | '.join(row.values())} |")  # noqa: T201 (for the table)
-    assert row == documented().get(workload, row)
+    assert row.items() <= documented().get(workload, row).items()
+
+
+def test_every_saboteur_is_noticed_in_one_of_these_runs():
+    table = documented()
+    met = [(column, row[column]) for workload, row in table.items() for column in columns_for(workload)]
+    assert {column for column, cell in met if cell.startswith(NOTICED)} == SABOTEURS.keys()
 
 
 def test_the_table_has_every_workload():
-    assert sorted(documented()) == sorted(SIMULATED), "the test above prints each row if you give -s"
+    assert sorted(documented()) == sorted(SIMULATED), "the test above prints the row of a new workload if you give -s"

@@ -16,6 +16,7 @@ from quorumquake.harness.run.stored import check_of
 from quorumquake.harness.shrink.simulated import simulate_and_judge
 
 
+@pytest.mark.long
 def test_a_store_without_reverse_scans_works_and_the_run_says_so(judged, monkeypatch):
     monkeypatch.delattr(SimTxn, "scan_reverse")
     results, _ = judged(workload="scans", nemesis="none", time_limit=2, seed=1)

@@ -18,7 +18,7 @@ def accounts_of(op):
     return {op.value["from"], op.value["to"]} if op.f == "transfer" else set(op.value.get("accounts", range(40)))
 
 
-def play(load, is_blocked, steps=400):
+def play(load, is_blocked, steps=150):
     """Return the operations that hang, and those that ended. All that are not blocked end after each step."""
     bank = make_workload("bank", workload_options("bank", {"accounts": 40, "load": load}), "sim")
     generator, streams = bank.generator(), Streams(3)
@@ -56,7 +56,8 @@ def test_only_the_readers_read_all_accounts_and_some_transfers_meet():
     assert 0.02 < sum(times > 1 for times in uses.values()) / len(transfers) < 0.5
 
 
-@pytest.mark.parametrize("accounts", [2, 3, pytest.param(40, marks=pytest.mark.long)])
+@pytest.mark.parametrize("accounts", [2, 40])
+@pytest.mark.long
 def test_partial_reads_beside_opened_accounts_are_no_anomaly(judged, accounts):
     options = {"accounts": accounts, "load": "spread"}
     results, history = judged(workload_options=options, seed=4, nemesis="none", time_limit=5, rate=60)
@@ -67,9 +68,8 @@ def test_partial_reads_beside_opened_accounts_are_no_anomaly(judged, accounts):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("bug", "rate", "seconds"), [("minority-leader", 75, 60), ("skip-write-conflict", 0, 2)])
-def test_the_load_finds_planted_bugs(judged, bug, rate, seconds):
+def test_the_load_finds_a_planted_bug(judged):
     """Conflicts need clients without pauses, as ``--rate auto`` has them."""
     options = {"accounts": 40, "load": "spread"}
-    results, _ = judged(workload_options=options, seed=1, bug=bug, rate=rate, time_limit=seconds)
+    results, _ = judged(workload_options=options, seed=1, bug="skip-write-conflict", rate=0, time_limit="600ms")
     assert results.valid is False

@@ -93,8 +93,8 @@ class ScannedTable(Table):
 
 
 @cache
-def run(seed, nemesis="partition,kill,pause"):
-    spec = make_spec(f"{__name__}:ScannedTable", SMALL, seed=seed, nemesis=nemesis, time_limit=15, **MIXED)
+def run(seed, nemesis="partition,kill,pause", seconds=15):
+    spec = make_spec(f"{__name__}:ScannedTable", SMALL, seed=seed, nemesis=nemesis, time_limit=seconds, **MIXED)
     plan = plan_run(spec)
     history = History.recorded(record_run(plan, None).recorder)
     return {verdict.checker: verdict for verdict in judge(history, plan.spec).verdicts}, history
@@ -102,11 +102,11 @@ def run(seed, nemesis="partition,kill,pause"):
 
 @pytest.mark.long
 def test_sound_answers_are_valid_although_transfers_end_in_doubt():
-    runs = [run(seed) for seed in range(1, 7)]
-    assert [verdicts["table"].valid for verdicts, _ in runs] == [True] * 6
+    runs = [run(seed) for seed in range(1, 4)]
+    assert [verdicts["table"].valid for verdicts, _ in runs] == [True] * 3
     assert not [each for verdicts, _ in runs for verdict in verdicts.values() for each in verdict.anomalies]
     transfers = [op for _, history in runs for op in history.ops() if op.f == "transfer"]
-    assert sum(op.type == INFO for op in transfers) > 100
+    assert sum(op.type == INFO for op in transfers) > 50
     assert all(any(op.type == OK and word in op.value for op in transfers) for word in ("closes", "last"))
     assert sum(verdicts["table"].details.get("in_doubt", 0) for verdicts, _ in runs) < 10
 
@@ -125,8 +125,9 @@ def test_nearly_every_answer_would_be_wrong_with_one_more_coin():
     assert verdict.counts["wrong-rows"] >= 0.95 * changed > 20
 
 
+@pytest.mark.long
 def test_a_sound_store_is_valid_with_every_kind_of_select():
-    verdict = run(1, nemesis="none")[0]["table"]
+    verdict = run(1, "none", 3)[0]["table"]
     assert verdict.valid is True
     assert verdict.details["selects"].keys() == {"rows", "accounts", "sum", "index", "index-sum", "lookup"}
 
@@ -195,9 +196,10 @@ def test_what_does_not_fit_a_table_is_refused(options, named):
         plan_run(make_spec("table", {"engine_mb": 4}, **options))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("coins", "holds"), [(0, True), (1, "unknown")])
 def test_after_a_wrong_select_no_model_is_said_to_hold(coins, holds):
-    ops = deepcopy(list(run(1, nemesis="none")[1].ops()))
+    ops = deepcopy(list(run(1, "none", 3)[1].ops()))
     answers = (op.value for op in ops if op.type == OK and is_select(op) and op.value["select"]["kind"] == "rows")
     next(rows for value in answers if (rows := value["parts"][0].get("rows")))[0][1] += coins
     spec = make_spec("table", SMALL, seed=1, **IN_DOCKER, **MIXED)

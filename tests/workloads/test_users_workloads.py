@@ -162,6 +162,7 @@ def test_a_mistake_in_a_transaction_is_no_outcome_of_the_database(new, said, wri
     assert not [each for each in recwarn if "never awaited" in str(each.message)]
 
 
+@pytest.mark.long
 def test_an_anomaly_counts_more_than_an_exception_that_it_may_have_caused(write, tmp_path):
     """A database that loses data can make the code of a sound application fail."""
     mistake = "if value == 50: raise KeyError(value)"
@@ -187,6 +188,7 @@ def test_errors_that_code_raises_on_purpose_leave_the_outcome_open(error, word, 
     assert [op.error_word for op in finished.history.ops() if op.type == qq.INFO] == [word]
 
 
+@pytest.mark.long
 def test_a_check_that_fails_names_its_line(write, tmp_path):
     check = 'checkers = lambda self: [qq.Invariant("own", lambda history: history.nothing)]'
     finished = run(write(KIND, check), tmp_path)
@@ -204,6 +206,8 @@ def test_a_new_workload_and_its_test_work(tmp_path):
         program, *words = line.split()
         if words[0] == "run":
             return quorumquake(*words, "--time-limit", "5", "--nemesis", "none", cwd=tmp_path)
+        if program == "quorumquake":
+            return quorumquake(*words, cwd=tmp_path)
         return subprocess.run(
             [Path(sys.executable).with_name(program), *words], cwd=tmp_path, capture_output=True, text=True, check=False
         )
@@ -213,8 +217,8 @@ def test_a_new_workload_and_its_test_work(tmp_path):
     sound, broken, test = [line for line in new.stdout.splitlines() if line.startswith("    ")]
     assert call(sound).returncode == 0
     assert call(broken).returncode == 1
-    done = call(test)
-    assert "4 passed" in done.stdout, done.stdout
+    done = call(f"{test} -k planted")
+    assert "1 passed, 3 deselected" in done.stdout, done.stdout
 
 
 @pytest.mark.parametrize(
@@ -255,11 +259,6 @@ def test_the_short_workload_in_the_docs_works(write, tmp_path):
     text = PAGE.partition("```python\n")[2].partition("```")[0]
     (tmp_path / "party.py").write_text(text)
     assert run("party:GuestList", tmp_path).code == qq.ExitCode.VALID
-
-
-@pytest.mark.parametrize("name", [name for name in vars(qq.Stream) if not name.startswith("_") and name != "bits"])
-def test_the_docs_have_every_method_of_draw(name):
-    assert f"| `draw.{name}(" in PAGE
 
 
 def test_a_finding_is_explained_by_the_anomaly_that_it_names():

@@ -16,13 +16,13 @@ from quorumquake.workloads.parts.registry import make_workload
 URL = "postgresql://me@127.0.0.1/test"
 
 
-def draw(name="append", cluster=URL, seed=1, **options):
-    """Return a workload and its transactions of four seconds, one per millisecond."""
+def draw(name="append", cluster=URL, seed=1, count=4000, **options):
+    """Return a workload and its first transactions, one per millisecond."""
     spec = make_spec(name, cluster=cluster, **options)
     workload = make_workload(name, spec.workload_options, "t")
     workload.modes = Modes.of(spec)
     main, streams = workload.generator(), Streams(seed)
-    return workload, [main.next(Context(ms * MILLISECOND, (0,), {0: 0}, streams)) for ms in range(4000)]
+    return workload, [main.next(Context(ms * MILLISECOND, (0,), {0: 0}, streams)) for ms in range(count)]
 
 
 def pauses(op):
@@ -55,8 +55,8 @@ def test_other_clusters_and_steady_runs_do_not_vary():
 
 
 def test_the_options_of_the_workload_still_hold():
-    assert {len(op.value) for op in draw(workload_options={"length": 1})[1]} == {1}
-    assert writes(draw(workload_options={"read_share": 100})[1]) == []
+    assert {len(op.value) for op in draw(count=1000, workload_options={"length": 1})[1]} == {1}
+    assert writes(draw(count=1000, workload_options={"read_share": 100})[1]) == []
 
 
 def test_the_client_pauses_before_the_transaction_and_after_its_steps(monkeypatch):
