@@ -5,7 +5,6 @@ attempts would take many minutes, and could not change the verdict.
 """
 
 import math
-import time
 from typing import Final
 
 from quorumquake.harness.check.one_history import Check
@@ -18,6 +17,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, StopMode
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
+from quorumquake.harness.system import machine_clock
 
 PATIENCE_S: Final = 45.0  # after the main phase; elections and the locks of dead clients take up to 40 s
 _LOOK_S: Final = 5.0  # between two checks, at least
@@ -41,7 +41,7 @@ class GiveUp(Feature):
             if is_taken(answer, ctx):
                 last_ns = max(last_ns, ctx.time)
             elif answer is None:  # it is asked late if all threads hang
-                self._main_ended = time.monotonic() - max(ctx.time - last_ns, 0) / SECOND
+                self._main_ended = machine_clock.monotonic() - max(ctx.time - last_ns, 0) / SECOND
                 self._next_look = self._main_ended + PATIENCE_S
             return answer
 
@@ -58,11 +58,11 @@ class GiveUp(Feature):
 
     def tick(self, recorded_until: int) -> None:
         """If a check is due, check the history so far, and abort the run if an anomaly is certain."""
-        run = self.run
-        if run.is_stopping(StopMode.ABORT) or run.folder is None or (began := time.monotonic()) < self._next_look:
+        run, began = self.run, machine_clock.monotonic()
+        if run.is_stopping(StopMode.ABORT) or run.folder is None or began < self._next_look:
             return
         if has_certain_anomaly(Check(run.features), run.folder):
             waited = f"{began - self._main_ended:.0f} s after the main phase"
             run.stop(StopMode.ABORT, f"{GAVE_UP} {waited}, because an anomaly was certain")
-        now = time.monotonic()
+        now = machine_clock.monotonic()
         self._next_look = now + _LOOK_S + _PAUSE_FACTOR * (now - began)

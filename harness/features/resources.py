@@ -3,7 +3,6 @@
 import math
 import os
 import shutil
-import time
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
@@ -37,6 +36,7 @@ from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.feed import FEED
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.memory import Memory, Room, resident
 from quorumquake.workloads.parts.epochs import InEpochs
 
@@ -215,7 +215,7 @@ class DiskWatch:
             if enough and not self._is_projected and self._operations and self._time_ns:
                 self._is_projected = True
                 self._project()
-            if (now := time.monotonic()) >= self._next_look:
+            if (now := machine_clock.monotonic()) >= self._next_look:
                 self._next_look = now + LOOK_EVERY_S
                 self._look()
 

@@ -6,7 +6,6 @@ Each crash or hang costs a new cluster, because a restarted server might crash a
 import asyncio
 import functools
 import math
-import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -18,6 +17,7 @@ from quorumquake.harness.fuzz.shortcuts import shortcuts
 from quorumquake.harness.fuzz.shrink import shrink
 from quorumquake.harness.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.fuzz.crash import Crash
 from quorumquake.reports.fuzz.finding import FuzzFinding
 
@@ -45,11 +45,11 @@ def find_culprit(
         shrinks: whether to look for a smaller program than the suspect.
         shrink_s: the time for shrinking. It does not limit the trials of the suspects, nor the repetitions of a hang.
     """
-    until = time.monotonic() + SHRINK_S
+    until = machine_clock.monotonic() + SHRINK_S
     caused: dict[Program, Breakdown] = {}
 
     def is_over() -> bool:
-        return must_stop() or time.monotonic() >= until
+        return must_stop() or machine_clock.monotonic() >= until
 
     @functools.cache
     def fails(program: Program) -> bool:
@@ -61,13 +61,13 @@ def find_culprit(
     if program is None:
         return None
     breakdown = caused[program]
-    deadline = time.monotonic() + shrink_s
+    deadline = machine_clock.monotonic() + shrink_s
     until = min(until, deadline)
     if shrinks:
         guesses = shortcuts(breakdown.trace) if breakdown.trace else ()
         program = shrink(next(filter(fails, guesses), program), fails)[-1]
     is_cut = is_over()
-    repetitions = 0 if breakdown.crash and time.monotonic() >= deadline else REPETITIONS
+    repetitions = 0 if breakdown.crash and machine_clock.monotonic() >= deadline else REPETITIONS
     again = [bool(breakdown_of(program)) for _ in range(repetitions) if not must_stop()]
     if not breakdown.crash and sum(again) < REPETITIONS:
         return None

@@ -1,7 +1,6 @@
 """Decides how much of a search's time a failed program deserves. The policy never decides a verdict."""
 
 import math
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -10,6 +9,7 @@ from quorumquake.checkers.fuzz.programs import CRASH, STUCK
 from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.fuzz.crash import Crash, as_in_a_run
 from quorumquake.reports.fuzz.finding import FuzzFinding
 
@@ -70,7 +70,7 @@ class ShrinkPolicy:
         may_be_listed = any(entry.anomaly in (CRASH, STUCK) for entry in self._in_force())
         if may_be_listed or (self.only_new and resembles_known):
             return math.inf
-        return min(left_s, self.deadline - time.monotonic())
+        return min(left_s, self.deadline - machine_clock.monotonic())
 
     def _in_force(self) -> list[KnownAnomaly]:
         return [entry for entry in self.known if not entry.expired]

@@ -50,6 +50,7 @@ from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.run.marks import marking_keys
 from quorumquake.harness.run.tasks import unless_stopped
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.fuzz.crash import Crash
@@ -155,7 +156,7 @@ class FuzzSession:
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:
                 set_hypothesis_home_dir(home)  # otherwise Hypothesis writes into the working directory
                 self._connect(self._watched)
-                self._search.began = time.monotonic() - self._earlier.took_s
+                self._search.began = machine_clock.monotonic() - self._earlier.took_s
                 if program is None:
                     self._save()  # other commands open the folder by its tally, also after a kill in the first batch
                 marks = contextlib.AsyncExitStack()
@@ -206,11 +207,11 @@ class FuzzSession:
         if program:
             self._search.repeat(program)
         else:
-            self._end = min(self._end, time.monotonic() + self._spec.time_limit_s)
+            self._end = min(self._end, machine_clock.monotonic() + self._spec.time_limit_s)
             self._search.explore(self._left_s())
 
     def _left_s(self) -> float:
-        return self._end - time.monotonic()
+        return self._end - machine_clock.monotonic()
 
     def _must_stop(self) -> bool:
         return self._stop.requested or bool(self._watched.breakdowns or self._result.failure)

@@ -1,7 +1,6 @@
 """Turns failed programs into findings: confirms each failure at once, and shrinks it when the search has time."""
 
 import math
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
@@ -13,6 +12,7 @@ from quorumquake.harness.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.fuzz.shrink import shrink, without_step
 from quorumquake.harness.fuzz.tally import Form, FuzzTally
 from quorumquake.harness.records.fuzz.steps import Program, Trace
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.fuzz.finding import FuzzFinding
 
 REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
@@ -48,7 +48,7 @@ class Triage:
     keep: Callable[[FuzzFinding], None]
     tally: FuzzTally
     recognise: Callable[[Trace, Violation], Recognition | None] = lambda _trace, _violation: None
-    began: float = field(default_factory=time.monotonic, kw_only=True)
+    began: float = field(default_factory=lambda: machine_clock.monotonic(), kw_only=True)  # noqa: PLW0108 (late lookup)
     policy: ShrinkPolicy = field(default_factory=ShrinkPolicy, kw_only=True)
     shrink_left_s: float = field(default=0.0, init=False)
     _has_failures: bool = field(default=False, init=False)
@@ -59,7 +59,7 @@ class Triage:
     @property
     def age_s(self) -> float:
         """The time since the start of the search."""
-        return time.monotonic() - self.began
+        return machine_clock.monotonic() - self.began
 
     def _may_shrink(self) -> bool:
         return self.age_s < self._shrinks_until_s and not self.must_stop()
@@ -244,7 +244,7 @@ class Triage:
 
     def shrink_waiting(self) -> None:
         """Shrink the programs that wait, as far as ``shrink_left_s`` allows; broken promises come first."""
-        self._shrinks_until_s = self.age_s + min(self.shrink_left_s, self.policy.deadline - time.monotonic())
+        self._shrinks_until_s = self.age_s + min(self.shrink_left_s, self.policy.deadline - machine_clock.monotonic())
         for key in sorted(self._waiting, key=lambda key: bool(failing_option(key[0]))):
             # Failures without a finding still need their confirmation.
             if self._may_shrink() or not self._unshrunk_finding(key):

@@ -1,7 +1,6 @@
 """Programs of ``fuzz`` as a trial of another campaign."""
 
 import math
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +19,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.fuzz.command import run_fuzz
 from quorumquake.harness.fuzz.session import MissingCallError
 from quorumquake.harness.fuzz.tally import write_result
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_facts
@@ -47,7 +47,7 @@ class ProgramTrial(Trial):
 
     def carry_out(self) -> RunOutcome:
         """Start the cluster, run the programs, and write their folder."""
-        deadline = time.monotonic() + self.left_s
+        deadline = machine_clock.monotonic() + self.left_s
         try:
             result = run_fuzz(
                 self.file, self.options, self.accepted, is_round=self.will_move, deadline=deadline, saved_s=self.saved_s

@@ -1,7 +1,6 @@
 """Checks the recorded messages against TiKV's own rules, and applies ``--broken-rules`` and ``--fail-fast``."""
 
 import asyncio
-import time
 from typing import Final
 
 from msgspec.structs import replace
@@ -28,6 +27,7 @@ from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.rules import RULE_CHECKER
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.rules.section import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
@@ -71,12 +71,12 @@ class BrokenRules(AdvisoryCheck):
         took_s = 0.0
         while True:
             await asyncio.sleep(LOOK_EVERY_S + _PAUSE_FACTOR * took_s)
-            began = time.monotonic()
+            began = machine_clock.monotonic()
             try:
                 failing = await asyncio.to_thread(self._failing_so_far, folder)
             except Exception:  # noqa: BLE001 (the files are still being written, and the check after the run decides)
                 failing = {}
-            took_s = time.monotonic() - began
+            took_s = machine_clock.monotonic() - began
             if confirmed := [finding for rule, finding in failing.items() if rule in before]:
                 self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run: {confirmed[0].explanation}")
                 return

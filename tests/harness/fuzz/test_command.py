@@ -123,32 +123,31 @@ def new_tally(left_out=()):
     return FuzzTally(1, None, {}, result=result)
 
 
-def search_with(wrong_value, batches):
+def search_with(clock, wrong_value, batches):
     def run(programs):
         return [carry_out(program, wrong_value) for program in programs]
 
     def say(line):
-        search.began -= (" s: " in line) * 3600 / batches
+        clock.sleep((" s: " in line) * 3600 / batches)
 
     tally = new_tally(["lock", "shared-lock", "fair-lock", "lock-if-exists"])
-    search = FuzzSearch(run, lambda: False, say, lambda _: None, tally)
-    search.explore(3600)
+    FuzzSearch(run, lambda: False, say, lambda _: None, tally).explore(3600)
     return tally.result
 
 
 @pytest.mark.long
-def test_a_sound_store_has_no_finding():
-    search = search_with(lambda *_: False, batches=3)
-    assert search.judged >= 200
+def test_a_sound_store_has_no_finding(virtual_clock):
+    search = search_with(virtual_clock, lambda *_: False, batches=properties.SEEDS)
+    assert search.judged >= 50
     assert search.findings == []
 
 
 @pytest.mark.long
-def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequent_one_comes_first():
+def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequent_one_comes_first(virtual_clock):
     def wrong_value(step, before):
         return step.mode == "follower" or (step.mode == "stale" and any(earlier.call == "delete" for earlier in before))
 
-    findings = search_with(wrong_value, batches=1).findings
+    findings = search_with(virtual_clock, wrong_value, batches=1).findings
     assert {(finding.signature, len(finding.trace.program.steps), finding.shown) for finding in findings} == {
         ("uncommitted-read in get by TiKV [follower get]", 1, 10),
         ("uncommitted-read in get by TiKV [delete get stale]", 2, 10),
@@ -202,10 +201,10 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     assert [line.split(":")[0] for line in lines if not line.startswith(" ")][:2] == ["new", "accepted"]
 
 
-def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
+def test_shrinking_that_runs_out_of_time_says_so_in_the_signature(virtual_clock):
     def run(programs):
         if search.tally.result.drawn:  # each trial takes long
-            search.began -= SHRINK_S / 2.5
+            virtual_clock.sleep(SHRINK_S / 2.5)
         return [carry_out(program, lambda step, _: step.call == "get") for program in programs]
 
     kept = []

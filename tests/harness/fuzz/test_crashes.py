@@ -1,21 +1,19 @@
 """The whole command ``fuzz`` on servers that crash. A script stands for client-go, and a file for a server's log."""
 
 import asyncio
+import contextlib
 import json
 import sys
-import time
 from pathlib import Path
-from types import SimpleNamespace
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import Interpreters
-from quorumquake.harness.campaigns import loop
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.fuzz import command, crashes, search, session, triage, watched
+from quorumquake.harness.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.fuzz.views import fuzz_text
 from quorumquake.reports.terminal.pace import paced_say
@@ -78,6 +76,7 @@ def clusters(tmp_path, monkeypatch):
     monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.fuzz.lanes.go_environment", lambda _: None)
     monkeypatch.setattr(session.FuzzSession, "_choose_steps", lambda *_: asyncio.sleep(0))
     monkeypatch.setattr(session, "resolve_left_locks", lambda *_: asyncio.sleep(0, []))
+    monkeypatch.setattr(session, "marking_keys", lambda *_: contextlib.nullcontext())
     monkeypatch.setattr(search, "draw_programs", lambda *_: PROGRAMS)
     monkeypatch.setattr(crashes, "_EXIT_S", 0)
     monkeypatch.setattr(watched, "_POLL_EVERY_S", 0.01)
@@ -110,7 +109,7 @@ def test_a_crash_that_is_accepted_by_its_panic_needs_no_further_cluster(clusters
     assert result.exit_code == (ExitCode.UNKNOWN if is_accepted else ExitCode.ANOMALY)
 
 
-@pytest.mark.parametrize("cluster", ["pd://127.0.0.1:2379", "docker:kept"])
+@pytest.mark.parametrize("cluster", ["pd://pd.invalid:2379", "docker:kept"])
 def test_a_cluster_that_stays_is_not_crashed_again(clusters, cluster):
     result = command.run_fuzz(None, {"concurrency": 1, "cluster": cluster})
     assert (result.exit_code, result.findings, len(clusters)) == (ExitCode.ANOMALY, [], 1)
@@ -118,22 +117,17 @@ def test_a_cluster_that_stays_is_not_crashed_again(clusters, cluster):
 
 @pytest.mark.parametrize(("is_round", "drawn", "judged"), [(True, 2, 1), (False, 4, 3)])
 def test_a_round_starts_no_program_after_its_limit_and_counts_all_that_began(
-    clusters, monkeypatch, is_round, drawn, judged
+    clusters, monkeypatch, virtual_clock, *, is_round, drawn, judged
 ):
-    ask, late_s = Interpreters._ask, []
+    ask = Interpreters._ask
 
     async def fail_late_at_second(self, lane, program):
         if program != PROGRAMS[2]:
             return await ask(self, lane, program)
-        late_s.append(1e6)
+        virtual_clock.sleep(1e6)
         return "an error"
 
-    def monotonic(real=time.monotonic):
-        return real() + sum(late_s)
-
     monkeypatch.setattr(Interpreters, "_ask", fail_late_at_second)
-    for module in (triage, loop):
-        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=monotonic))
     monkeypatch.setattr(search, "draw_programs", lambda *_: [PROGRAMS[index] for index in (0, 2, 0, 0)])
     result = command.run_fuzz(None, {"concurrency": 1}, is_round=is_round)
     assert (result.drawn, result.judged) == (drawn, judged)
@@ -171,6 +165,28 @@ def test_an_interruption_keeps_the_program_that_has_crashed():
     finding = crashes.find_culprit(PROGRAMS[1:], lambda program: ran.append(program) or crash, lambda: bool(ran))
     assert ran == [finding.trace.program] == [PROGRAMS[1]]
     assert finding.partly_shrunk
+
+
+@pytest.mark.parametrize(("shrink_s", "steps", "repeated"), [(0, 3, 0), (1000, 1, crashes.REPETITIONS)])
+def test_the_time_for_shrinking_begins_when_a_suspect_has_crashed(virtual_clock, shrink_s, steps, repeated):
+    def breakdown_of(program):
+        virtual_clock.sleep(10)
+        return watched.Breakdown(PANIC) if "delete" in program.kinds else None
+
+    finding = crashes.find_culprit(PROGRAMS, breakdown_of, lambda: False, shrink_s=shrink_s)
+    assert (len(finding.trace.program.steps), finding.repeated) == (steps, repeated)
+    assert finding.partly_shrunk == (not repeated)
+
+
+def test_the_search_for_the_program_of_a_crash_ends_after_its_time(virtual_clock):
+    tried = []
+
+    def survive(program):
+        tried.append(program)
+        virtual_clock.sleep(crashes.SHRINK_S / 2)
+
+    assert crashes.find_culprit(PROGRAMS, survive, lambda: False) is None
+    assert tried == PROGRAMS[:2]
 
 
 def test_the_record_has_the_proof_of_calm(clusters, monkeypatch, tmp_path):

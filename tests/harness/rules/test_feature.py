@@ -32,7 +32,7 @@ from tests.support.relabelled_runs import edit_json
 
 def recorded(out, **options):
     """Return a simulated run that claims to be from Docker, with an empty record of messages."""
-    spec = make_spec("register", seed=1, nemesis="none", time_limit=4, out=str(out), **options)
+    spec = make_spec("register", seed=1, nemesis="none", time_limit=2, out=str(out), **options)
     with mock.patch.object(running, "write_report"):
         folder = running.run(plan_run(spec)).folder
     edit_json(folder.spec, cluster="docker", client="client-go")
@@ -131,7 +131,7 @@ def test_nothing_is_judged_during_the_run(run):
 
 
 def test_a_long_run_is_checked_once(run, tmp_path):
-    run.folder = recorded(tmp_path, epoch_size=100)
+    run.folder = recorded(tmp_path, epoch_size=60)
     results = run.check(broken(), FORGOTTEN, broken_rules="fail", only_new=True)
     assert run.folder.is_long
     assert (run.checker.call_count, len(results.broken_rules())) == (1, 2)
@@ -215,6 +215,19 @@ def test_all_reports_show_the_messages_in_order(run, how):
     assert "messages.bin" in issue.partition("Not in the archive")[0]
 
 
+@pytest.fixture
+def pauses(monkeypatch, virtual_clock):
+    """The seconds between the checks during a run, each of which takes two seconds."""
+
+    async def check(function, *arguments):
+        virtual_clock.work(2)
+        return function(*arguments)
+
+    sleep = mock.AsyncMock()
+    monkeypatch.setattr(broken_rules, "asyncio", SimpleNamespace(sleep=sleep, to_thread=check))
+    return sleep.call_args_list
+
+
 @pytest.mark.parametrize(
     ("looks", "options", "stops_after"),
     [
@@ -227,8 +240,7 @@ def test_all_reports_show_the_messages_in_order(run, how):
         ([[broken()]] * 3, {"fail_fast": False}, None),
     ],
 )
-def test_fail_fast_stops_at_a_rule_that_will_fail_the_run(run, monkeypatch, looks, options, stops_after):
-    monkeypatch.setattr(broken_rules, "LOOK_EVERY_S", 0)
+def test_fail_fast_stops_at_a_rule_that_will_fail_the_run(run, pauses, looks, options, stops_after):
     features = features_of(dataclasses.replace(read_spec(run.folder), **{"fail_fast": True} | options))
     (feature,) = (each for each in features.each if isinstance(each, broken_rules.BrokenRules))
     feature.run = mock.Mock(features=features, folder=run.folder)
@@ -237,3 +249,4 @@ def test_fail_fast_stops_at_a_rule_that_will_fail_the_run(run, monkeypatch, look
         with contextlib.suppress(asyncio.CancelledError):
             asyncio.run(task)
     assert (run.checker.call_count if feature.run.stop.called else None) == stops_after
+    assert [pause.args[0] for pause in pauses] == [5, 15, 15, 15, 15][: run.checker.call_count]
