@@ -7,7 +7,7 @@ The options flow one way, in ``plan.py``. ``spec_of`` combines the command line,
 replaces ``--nemesis all`` or ``deep`` by the faults that the cluster offers; for new servers, ``servers.py`` reads
 ``--topology`` once. The run saves this ``RunSpec`` as ``spec.json``, and ``plan_run`` makes a ``Plan`` from it.
 Users' programs and ``replay`` may change a spec between the two. So the code that makes clusters, loads and schedules
-takes ``RunOptions``, which has no derived field. ``tests/harness/run/test_one_way.py`` lists the exceptions.
+takes ``RunOptions``, which has no derived field.
 
 Only the ``Plan`` has the command that starts a driver. Options from a file must pass ``without_programs``.
 """

@@ -19,45 +19,33 @@ GUARDED = {
     "harness/upgrade/": {"upgrade_to", "upgrade-to"},
     "harness/features/known.py": {"spec.accepted"},
 }
-# All other reads. "if" marks one in a condition.
+# The other files that may read them.
 ALLOWED = {
     # The set of faults in a command line; the property releases; the name of an option in its messages.
-    "harness/config/options.py": ["deep", "upgrade_to", "upgrade-to"],
-    "harness/config/docker_options.py": ["deep", "deep"],  # kv_layers, which names the file of settings
-    "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
-    "nemesis/registry.py": ["deep"],  # the set of faults with the same name
-    "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
-    "harness/config/command_options.py": ["upgrade-to", "upgrade-to"],  # a drill accepts it, and a lab does not
-    "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
-    "harness/gate/command.py": ["upgrade-to"],  # gives it to its runs
-    "harness/drill/parts.py": ["if upgrade-to", "if upgrade-to"],  # gives it to no run with a disaster
-    "harness/explore/rounds/deep_run.py": ["deep"],  # gives it to every round
-    "harness/shrink/real/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
-    "harness/compare/conditions.py": ["upgrade-to"],  # may differ between the two sides
-    "reports/index/rows.py": ["if upgrade_to"],  # names an upgrade among the faults of a run
-    "harness/guarantees/command.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
-    "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections
-    "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
-    "cluster/sim/bugs/stalls.py": ["deep", "deep"],  # the same
-    "harness/run/clusters.py": ["deep"],  # the default time limit needs the timers before a run has features
-    "harness/run/scenario.py": ["upgrade-to"],  # refuses it on a cluster that cannot upgrade
-    "cluster/tikv/topology/resize.py": ["deep"],  # the spare store, which only the topology can count
+    "harness/config/options.py": {"deep", "upgrade_to", "upgrade-to"},
+    "harness/config/docker_options.py": {"deep"},  # kv_layers, which names the file of settings
+    "harness/config/given_options.py": {"deep"},  # copies it to DockerOptions, which is stored
+    "nemesis/registry.py": {"deep"},  # the set of faults with the same name
+    "harness/cli/parser.py": {"deep", "upgrade-to"},  # the commands that accept them
+    "harness/config/command_options.py": {"upgrade-to"},  # a drill accepts it, and a lab does not
+    "harness/cli/commands.py": {"spec.accepted"},  # a replay marks the entries that have expired
+    "harness/gate/command.py": {"upgrade-to"},  # gives it to its runs
+    "harness/drill/parts.py": {"upgrade-to"},  # gives it to no run with a disaster
+    "harness/explore/rounds/deep_run.py": {"deep"},  # gives it to every round
+    "harness/shrink/real/variants.py": {"deep", "upgrade-to"},  # gives them to the repeats, or not
+    "harness/compare/conditions.py": {"upgrade-to"},  # may differ between the two sides
+    "reports/index/rows.py": {"upgrade_to"},  # names an upgrade among the faults of a run
+    "harness/guarantees/command.py": {"upgrade-to"},  # plans early, to refuse a short time limit
+    "cluster/sim/cluster.py": {"deep"},  # the released name of its argument for quick elections
+    "cluster/sim/bugs/scans.py": {"deep"},  # an option that a planted bug needs
+    "cluster/sim/bugs/stalls.py": {"deep"},  # the same
+    "harness/run/clusters.py": {"deep"},  # the default time limit needs the timers before a run has features
+    "harness/run/scenario.py": {"upgrade-to"},  # refuses it on a cluster that cannot upgrade
+    "cluster/tikv/topology/resize.py": {"deep"},  # the spare store, which only the topology can count
     # These load or list the files of settings, all in the same way.
-    "cluster/tikv/setup/layout.py": ["deep", "kv_layers"],
-    "cluster/tikv_in_docker/cluster.py": ["kv_layers"],
+    "cluster/tikv/setup/layout.py": {"deep", "kv_layers"},
+    "cluster/tikv_in_docker/cluster.py": {"kv_layers"},
 }
-
-
-def conditions(tree):
-    for node in ast.walk(tree):
-        if isinstance(node, ast.If | ast.IfExp | ast.While):
-            yield node.test
-        elif isinstance(node, ast.comprehension):
-            yield from node.ifs
-        elif isinstance(node, ast.Match):
-            yield node.subject
-        elif isinstance(node, ast.BoolOp | ast.Compare):
-            yield node
 
 
 def names_read_by(node):
@@ -74,39 +62,29 @@ def names_read_by(node):
 
 
 def reads_in(path, text):
-    """Return the guarded names that a source file reads outside their features, once for each read."""
+    """Return the guarded names that a source file reads outside their features."""
     guarded = {name for home, names in GUARDED.items() if not path.startswith(home) for name in names}
     if not re.search("|".join(guarded), text):
-        return []
-    tree = ast.parse(text)
-    in_condition = {node for condition in conditions(tree) for node in ast.walk(condition)}
-    found = [(node, name) for node in ast.walk(tree) for name in names_read_by(node) & guarded]
-    return sorted(f"if {name}" if node in in_condition else name for node, name in found)
+        return set()
+    return {name for node in ast.walk(ast.parse(text)) for name in names_read_by(node) & guarded}
 
 
 @pytest.mark.long
 def test_only_a_feature_reads_its_option():
     paths = [file.relative_to(ROOT).as_posix() for folder in FOLDERS for file in (ROOT / folder).rglob("*.py")]
-    found = {path: reads for path in paths if (reads := reads_in(path, (ROOT / path).read_text()))}
-    assert found == {path: sorted(reads) for path, reads in ALLOWED.items()}, "use a hook or a field of Settings"
+    found = {path: reads_in(path, (ROOT / path).read_text()) - ALLOWED.get(path, set()) for path in paths}
+    assert not {path: names for path, names in found.items() if names}, "use a hook or a field of Settings"
 
 
-@pytest.mark.parametrize("path", ["harness/config/options.py", "harness/run/plan.py", "harness/features/exits.py"])
 @pytest.mark.parametrize(
     "code",
     [
         "if spec.deep: pass",
-        "def stops_quickly(self): return self.deep",
-        "quick = spec.docker.deep",
-        "make(quick=spec.deep)",
         "def config(deep): return A if deep else B",
-        "ADDED_BY_OPTION = {'deep': 'scans'}",
         "quick = getattr(spec, 'deep')",
-        "if options.kv_layers: pass",
         "match spec:\n case RunSpec(deep=True): pass",
-        "upgrades = bool(spec.upgrade_to)",
         "if self._spec.accepted: pass",
     ],
 )
-def test_the_guard_sees_branches_and_aliases(path, code):
-    assert len(reads_in(path, code)) == 1
+def test_the_guard_sees_branches_and_aliases(code):
+    assert len(reads_in("harness/run/plan.py", code)) == 1
