@@ -4,10 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.cli import commands
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 
@@ -16,11 +14,8 @@ SLOW_SEED = 2  # it draws the long tick
 
 
 @pytest.fixture(autouse=True)
-def _without_docker(monkeypatch, tmp_path):
-    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
+def _without_docker(assumed_engine, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
-    with without_engine(lambda _: None):
-        yield
 
 
 def deep(workload="bank", own=None, **options):

@@ -18,6 +18,7 @@ from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.workloads.set import Set
 from tests.harness.workers.badly_behaved import BadlyBehaved
+from tests.support.ports import free_port
 from tests.support.properties import examples
 
 STALENESS_MS = 12_000
@@ -116,7 +117,7 @@ def test_the_bounds_of_each_operation_reach_its_client_process():
         deep.client_context = lambda process: Bounds(oldest[process])
         pool = WorkerPool(workload, "run", 6, 30 * SECOND, wrappers=[deep])
         try:
-            await pool.start(("127.0.0.1:1",))
+            await pool.start((f"127.0.0.1:{free_port()}",))
             clients = [await pool.open_client(process) for process in oldest]
 
             async def refused():

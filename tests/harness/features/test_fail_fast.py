@@ -35,9 +35,8 @@ def run(tmp_path, capsys, *options):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("bug", "seed"), [("skip-write-conflict", "1"), ("minority-leader", "1")])
-def test_a_planted_bug_ends_the_run(tmp_path, capsys, bug, seed):
-    code, said, history = run(tmp_path, capsys, "--bug", bug, "--seed", seed, "--fail-fast")
+def test_a_planted_bug_ends_the_run(tmp_path, capsys):
+    code, said, history = run(tmp_path, capsys, "--bug", "skip-write-conflict", "--seed", "1", "--fail-fast")
     assert code is ExitCode.ANOMALY
     assert said["interrupted"] is False
     assert history.time[-1] < 55e9

@@ -52,7 +52,7 @@ def entry(text="region * out of bounds", anomaly="server-crash", **changes):
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    spec = make_spec("set", seed=1, nemesis="none", time_limit="3s", out=str(tmp_path_factory.mktemp("runs")))
+    spec = make_spec("set", seed=1, nemesis="none", time_limit="1s", out=str(tmp_path_factory.mktemp("runs")))
     return run(plan_run(spec)).folder
 
 
@@ -341,7 +341,7 @@ def test_an_expired_entry_of_a_run_stays_as_it_was(tmp_path):
     """A later check agrees with the run, and needs no file."""
     file = tmp_path / "known.toml"
     file.write_text(written())
-    spec = make_spec("set", seed=1, nemesis="none", time_limit="3s", out=str(tmp_path), known=str(file))
+    spec = make_spec("set", seed=1, nemesis="none", time_limit="1s", out=str(tmp_path), known=str(file))
     done = run(plan_run(spec))
     file.unlink()
     assert done.code == ExitCode.VALID

@@ -100,7 +100,7 @@ def torn():
 
 @pytest.fixture(scope="module")
 def clumsy():
-    return record("bank", saboteurs.Saboteur(), [STUCK, CRASH])
+    return record("register", saboteurs.Saboteur(), [STUCK, CRASH])
 
 
 def test_torn_transactions_never_blame_tikv_not_even_in_intermediate_results(torn):
@@ -121,7 +121,7 @@ def test_damage_can_fail_the_client_but_never_passes_tikv(torn):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("workload", sorted(set(SIMULATED) - {"http", "placement", "tso"}))
+@pytest.mark.parametrize("workload", sorted(set(SIMULATED) - {"bank", "http", "placement", "tso"}))
 def test_no_workload_blames_tikv_for_torn_transactions(workload):
     results = judged(*record(workload, Tears(most=8)))
     assert results.valid == "unknown"
@@ -139,9 +139,14 @@ def test_mistakes_do_not_hide_a_bug_of_tikv(workload):
     assert {"stale-read", "wrong-write"} <= results.counts().keys()
 
 
+@pytest.fixture(scope="module")
+def stale():
+    return record("bank", saboteurs.AnswersFromThePast())
+
+
 @pytest.mark.parametrize(("is_early", "valid"), [(True, "unknown"), (False, False)])
-def test_a_corrupt_write_explains_only_later_anomalies(is_early, valid):
-    spec, history = record("bank", saboteurs.AnswersFromThePast())
+def test_a_corrupt_write_explains_only_later_anomalies(stale, is_early, valid):
+    spec, history = stale
     ops = list(history.ops())
     writer = [op for op in ops if op.f == "transfer" and op.type != "invoke"][0 if is_early else -1]
     writer.ext[CLIENT_MISTAKES] = [Mistake("wrong-write", "changed-write", "text", "corrupt", writer.ext["start_ts"])]
@@ -150,7 +155,7 @@ def test_a_corrupt_write_explains_only_later_anomalies(is_early, valid):
 
 @pytest.mark.parametrize("has_relay", [False, True])
 def test_the_origin_is_undecided_if_no_tap_saw_the_requests(has_relay):
-    spec, history = record("bank", saboteurs.DropsWrites(), [Mistake("unwatched", "result", "")] * has_relay)
+    spec, history = record("register", saboteurs.DropsWrites(), [Mistake("unwatched", "result", "")] * has_relay)
     results = judged(spec, history, msgspec.structs.replace(LIBRARY, has_relay=has_relay))
     assert headline(results).endswith("origin undecided")
     assert ("reads were not checked" in text_of(results, history)) != has_relay
@@ -181,7 +186,7 @@ def test_mistakes_can_be_ignored_or_known(clumsy):
 
 
 def test_a_failure_of_the_tap_blames_nobody():
-    run = record("bank", saboteurs.Saboteur(), [Mistake("relay-failure", "ended", "killed")])
+    run = record("register", saboteurs.Saboteur(), [Mistake("relay-failure", "ended", "killed")])
     results = judged(*run, client_anomalies="fail")
     assert (results.valid, results.counts()) == ("unknown", {})
 
@@ -220,7 +225,7 @@ def test_malformed_facts_neither_blame_tikv_nor_pass(torn, clumsy):
 
 def test_a_result_that_was_rejected_by_mistake_is_named_and_makes_no_slow_recovery_of_tikv():
     right = {"rule": "misread", "breaches": [{"rule": "isolation", "level": "SI"}]}
-    run = record("bank", saboteurs.Saboteur(), [Mistake("wrong-result", "snapshot", "text", facts=right)])
+    run = record("register", saboteurs.Saboteur(), [Mistake("wrong-result", "snapshot", "text", facts=right)])
     results = judged(*run, client_anomalies="fail")
     assert results.valid is True
     assert any("rejected" in each for each in results.assumptions())
@@ -233,7 +238,7 @@ def test_a_result_that_was_rejected_by_mistake_is_named_and_makes_no_slow_recove
 
 def test_a_malformed_note_is_refused():
     with pytest.raises(UsageError, match=CLIENT_MISTAKES):
-        judged(*record("bank", saboteurs.Saboteur(), [7], time_limit=1))
+        judged(*record("register", saboteurs.Saboteur(), [7], time_limit=1))
 
 
 @pytest.mark.long

@@ -21,7 +21,7 @@ def embargo():
 
 
 def assert_takes_part(out, **options):
-    finished = run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit=4, out=str(out), **options)))
+    finished = run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit=3, out=str(out), **options)))
     folder, failed = finished.folder, [op for op in History.load(finished.folder.path).ops() if op.error]
     assert {op.process for op in failed if op.error_word == Banned.word} == {0}
     refused = sum(op.error_word == Banned.word for op in failed)
@@ -42,7 +42,7 @@ def assert_takes_part(out, **options):
 
 @pytest.mark.long
 @pytest.mark.usefixtures("embargo")
-@pytest.mark.parametrize("options", [{}, {"epoch_size": 100}, {"value_size": "300"}], ids=str)
+@pytest.mark.parametrize("options", [{}, {"epoch_size": 100, "value_size": "300"}], ids=str)
 def test_on_the_simulator(tmp_path, options):
     assert_takes_part(tmp_path, **options)
 
@@ -54,7 +54,7 @@ def test_on_the_stand_in(tmp_path, standin):
 
 @pytest.mark.long
 def test_its_checker_decides_the_verdict_of_a_run_that_lacked_it(tmp_path, request):
-    finished = run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit=4, out=str(tmp_path))))
+    finished = run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit=3, out=str(tmp_path))))
     assert finished.code == ExitCode.VALID
     request.getfixturevalue("embargo")
     assert invoke(["check", str(finished.folder.path)]) == ExitCode.ANOMALY

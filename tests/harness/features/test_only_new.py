@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.cli.run_checks import check_again
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
@@ -22,7 +23,7 @@ from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.harness.run.stored import judge, judge_run, write_report
+from quorumquake.harness.run.stored import judge, judge_run, terms_of, write_report
 from quorumquake.reports.campaigns.ci_output import junit
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.run.details import run_text
@@ -163,7 +164,7 @@ def test_a_planted_stale_read_still_fails(tmp_path):
 
 def stored(out, *, only_new):
     """Return the folder of a valid run, changed into one on real servers whose PD has lost its manifest."""
-    spec = make_spec("set", seed=1, nemesis="none", time_limit="3s", only_new=only_new, out=str(out))
+    spec = make_spec("set", seed=1, nemesis="none", time_limit="1s", only_new=only_new, out=str(out))
     finished = run(plan_run(spec))
     folder = finished.folder
     assert (finished.code, finished.results.known, finished.results.warnings) == (ExitCode.VALID, [], [])
@@ -212,9 +213,6 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
 
 @pytest.mark.parametrize(("fix", "code"), [("v8.5.6", ExitCode.VALID), ("v8.5.4", ExitCode.ANOMALY)])
 def test_a_stored_run_keeps_what_it_accepted_after_the_bug_got_a_fix(fix, code, tmp_path, monkeypatch):
-    from quorumquake.harness.cli.run_checks import check_again
-    from quorumquake.harness.run.stored import terms_of
-
     folder = stored(tmp_path, only_new=True)
     assert PD_BUG in read_spec(folder).shipped
     monkeypatch.setitem(shipped_findings(), PD_BUG, replace(shipped_findings()[PD_BUG], fixed_in=(fix,)))

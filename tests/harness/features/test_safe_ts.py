@@ -47,20 +47,24 @@ def run(judged, monkeypatch):
         connect = SimCluster.store
         monkeypatch.setattr(SimCluster, "store", lambda *args: Replicas(connect(*args), age_ms, lag_ms))
         monkeypatch.setattr(safe_ts, "require_client_go", mock.Mock())
-        short = {"seed": 1, "nemesis": "none", "time_limit": 3, "rate": 50, "staleness": "500ms"}
+        short = {"seed": 1, "nemesis": "none", "time_limit": 2, "rate": 50, "staleness": "500ms"}
         return judged(workload=workload, read_from="safe-ts", **short | options)
 
     return run
 
 
-@pytest.mark.parametrize("workload", ["bank", "register", "append", "scans", "set"])
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "workload",
+    ["bank", "register", "append", "scans", "set"],
+)
 def test_sound_replicas_are_valid_and_their_reads_are_counted(run, workload):
     results, _ = run(workload, value_size="300")
     assert results.valid is True, results.verdicts
     assert "safe-ts" in modes_used(results)
 
 
-@pytest.mark.parametrize("workload", ["bank", "register"])
+@pytest.mark.parametrize("workload", ["register", pytest.param("bank", marks=pytest.mark.long)])
 def test_a_replica_that_promises_too_much_is_found(run, workload):
     results, _ = run(workload, lag_ms=200)
     assert "stale-read" in results.anomaly_names()

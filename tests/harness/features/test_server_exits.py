@@ -46,7 +46,7 @@ def gave_up(at_s, **changes):
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    spec = make_spec("set", seed=1, nemesis="none", time_limit="3s", out=str(tmp_path_factory.mktemp("runs")))
+    spec = make_spec("set", seed=1, nemesis="none", time_limit="1s", out=str(tmp_path_factory.mktemp("runs")))
     done = run(plan_run(spec))
     assert done.results.valid is True
     return done.folder
@@ -188,7 +188,7 @@ class Unwatchable(SimCluster):
 
 @pytest.mark.long
 def test_a_run_whose_servers_could_not_be_watched_is_unknown(tmp_path):
-    plan = plan_run(make_spec("set", seed=1, nemesis="none", time_limit="3s", out=str(tmp_path)))
+    plan = plan_run(make_spec("set", seed=1, nemesis="none", time_limit="1s", out=str(tmp_path)))
     plan.cluster = Unwatchable(Streams(1))
     done = run(plan)
     assert (done.code, done.results.valid, done.failure) == (ExitCode.UNKNOWN, "unknown", "")

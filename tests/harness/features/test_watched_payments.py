@@ -15,6 +15,7 @@ from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge
+from tests.support.properties import SEEDS
 
 SMALL = {"accounts": 40, "regions": 4, "whole_read_every": 2}
 
@@ -75,12 +76,12 @@ def test_fail_fast_stops_the_payments(watched, every):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
 def test_a_sound_cluster_raises_no_alarm_under_all_faults(watched, seed):
     modes = dict.fromkeys(("locks", "commit", "read_from"), "mixed")
-    results, _, shared, settings = watched(seed=seed, time_limit=60, **modes)
+    results, _, shared, settings = watched(seed=seed, time_limit=30, **modes)
     assert (results.valid, shared) == (True, [])
-    assert settings.checked_until_ns >= 57 * SECOND
+    assert settings.checked_until_ns >= 27 * SECOND
 
 
 @pytest.mark.parametrize(

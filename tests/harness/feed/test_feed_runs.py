@@ -4,6 +4,7 @@ import pytest
 
 from quorumquake.cluster.sim.client_feed import SimChangeFeed
 from quorumquake.harness.check.whole_run import check_run
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.feed import follower
 from quorumquake.harness.feed.connection import now_s
@@ -14,7 +15,6 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import check_of
 from quorumquake.harness.shrink.simulated import simulate_and_judge
-from tests.support.forked import quorumquake
 
 NAME = "change-feed"
 
@@ -66,7 +66,8 @@ def test_deep_garbage_collection_waits_for_a_feed_that_lags(monkeypatch):
 
 def test_a_failure_of_the_subscriber_leaves_only_the_feed_unknown(monkeypatch):
     monkeypatch.setattr(SimChangeFeed, "subscribe", lambda *_: 1 / 0)
-    assert not_valid(simulate_and_judge(spec(nemesis="none", time_limit=3, rate=75))[0]) == {NAME: "unknown"}
+    results, _ = simulate_and_judge(spec("register", nemesis="none", time_limit=2, rate=75))
+    assert not_valid(results) == {NAME: "unknown"}
 
 
 @pytest.mark.parametrize(
@@ -85,7 +86,7 @@ def test_what_cannot_work_is_refused(options, reason):
         plan_run(spec(**options))
 
 
-def test_a_dry_run_announces_the_service_safe_point_only_for_the_cluster_of_a_user():
-    words = ("run", "bank", "--change-feed", "--dry-run")
-    assert "service safe point" in quorumquake(*words, "--cluster", "pd://127.0.0.1:1", "--client", "client-go").stderr
-    assert "service safe point" not in quorumquake(*words).stderr
+@pytest.mark.parametrize("words", [[], ["--cluster", "pd://127.0.0.1:1", "--client", "client-go"]])
+def test_a_dry_run_announces_the_service_safe_point_only_for_the_cluster_of_a_user(capsys, words):
+    assert invoke(["run", "bank", "--change-feed", "--dry-run", *words]) == 0
+    assert ("service safe point" in " ".join(capsys.readouterr().err.split())) == bool(words)

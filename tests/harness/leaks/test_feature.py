@@ -101,7 +101,7 @@ def test_a_run_that_cannot_decide_ends_and_has_not_judged(tmp_path, case, second
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory):
-    spec = make_spec("register", seed=1, nemesis="none", time_limit=4, out=str(tmp_path_factory.mktemp("runs")))
+    spec = make_spec("register", seed=1, nemesis="none", time_limit=2, out=str(tmp_path_factory.mktemp("runs")))
     with mock.patch.object(running, "write_report"):
         folder = running.run(plan_run(spec)).folder
     edit_json(folder.spec, cluster="docker", client="client-go")
@@ -138,8 +138,9 @@ def test_a_leak_fails_a_run_unless_it_is_only_reported_and_rules_out_no_model(or
     assert any("damaged" in warning for warning in results.warnings) == isinstance(entries, bytes)
 
 
-@pytest.mark.parametrize("how", [None, "report", "fail"])
-@pytest.mark.parametrize(("version", "is_known"), [("8.1.2", True), ("8.5.2", False)])
+@pytest.mark.parametrize(
+    ("how", "version", "is_known"), [(None, "8.1.2", True), ("report", "8.1.2", True), ("fail", "8.5.2", False)]
+)
 def test_a_kept_subscription_names_the_bug_of_its_release_and_still_counts(original, tmp_path, how, version, is_known):
     older = RunFolder(shutil.copytree(original.path, tmp_path / "older"))
     edit_json(older.spec, description={"stores": {"kv1": version, "kv2": version}})
@@ -235,7 +236,7 @@ def test_compare_shows_the_peaks_and_the_leaks_and_they_decide_nothing(original,
 
 
 def test_a_long_run_keeps_its_leaks(tmp_path):
-    spec = make_spec("bank", seed=1, nemesis="none", time_limit=4, epoch_size=100, out=str(tmp_path / "runs"))
+    spec = make_spec("register", seed=1, nemesis="none", time_limit=2, epoch_size=60, out=str(tmp_path / "runs"))
     with mock.patch.object(running, "write_report"):
         folder = running.run(plan_run(spec)).folder
     edit_json(folder.spec, cluster="docker", client="client-go")

@@ -18,7 +18,6 @@ DEEP = ("--cluster", "docker", "--client", "client-go", "--deep", "--time-limit"
 @pytest.fixture(autouse=True)
 def _large_machine_without_docker(monkeypatch, tmp_path):
     monkeypatch.setattr(auto_rate, "usable_cores", lambda: 64)
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     monkeypatch.chdir(tmp_path)
 
 

@@ -123,6 +123,7 @@ def test_no_garbage_is_collected_if_the_tap_cannot_recognise_transactions():
         planned("time-travel", cluster="docker", driver="mine no-start-ts")
 
 
+@pytest.mark.long
 def test_a_search_draws_only_rounds_that_the_driver_can_run():
     tally = RoundsTally(1, None, {"driver": "mine"})
     for number in range(10):

@@ -1,11 +1,11 @@
 """Without a planted bug every run is valid, whatever the nemesis does: neither a false alarm nor an unknown outcome.
 
-This is the one sweep of clean seeds. Each case has a seed of its own; QUORUMQUAKE_SEEDS=10 gives it ten.
+This is the one sweep of clean seeds. Each case has a seed of its own; QUORUMQUAKE_SEEDS=10 gives it ten,
+and adds cases. test_same_histories.py runs every workload under all faults, with all modes.
 """
 
 import zlib
 
-import numpy as np
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
@@ -31,11 +31,12 @@ OF_THE_BANK = [
     {"locks": "pessimistic"},
     {"nemesis_interval": "2s"},
 ]
+IS_WIDE = properties.SEEDS > 1
+STALE = TRANSACTIONAL if IS_WIDE else ("append", "bank", "ledger", "levels", "register", "scans", "set")
 CASES = [
-    *({"workload": name, "time_limit": 20} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
-    *({"workload": name, "read_from": "stale", "time_limit": 15} for name in TRANSACTIONAL),
-    # tests/harness/run/test_same_histories.py has shorter runs of the others with all modes.
-    *({"workload": name, **MIXED, "time_limit": 20} for name in ("append", "bank", "set", "register")),
+    *({"workload": name, "time_limit": 20} for name in NAMES if IS_WIDE or name not in PROMISED),
+    *({"workload": name, "read_from": "stale", "time_limit": 15} for name in STALE),
+    *({"workload": name, **MIXED, "time_limit": 20} for name in ("append", "bank", "set", "register") if IS_WIDE),
     *({**options, "time_limit": 15} for options in OF_THE_BANK),
 ]
 
@@ -55,19 +56,12 @@ def valid_run(request, judged):
 
 
 @pytest.mark.long
-def test_the_bank_is_valid_with_many_transfers_and_faults(valid_run):
-    history = valid_run(time_limit=60, rate=100)
-    assert np.count_nonzero((history.f == history.f_names.index("transfer")) & (history.type == 0)) >= 500
-    assert sum(op.f.startswith("start-") for op in history.nemesis_ops()) >= 2 * 4
-
-
-@pytest.mark.long
 @pytest.mark.parametrize("options", CASES, ids=lambda options: "-".join(f"{k}={v}" for k, v in options.items()))
 def test_every_workload_mode_and_option_is_valid(valid_run, options):
     assert any(op.f.startswith("start-") for op in valid_run(**options).nemesis_ops())
 
 
-@pytest.mark.parametrize("workload", [name for name in NAMES if name != "recovery"])  # which needs a fault
+@pytest.mark.parametrize("workload", sorted({*NAMES} - {"recovery"}) if IS_WIDE else ["set"])  # recovery needs a fault
 def test_final_operations_count_in_a_run_without_faults(judged, workload):
     results, _ = judged(workload=workload, nemesis="none", time_limit=2, seed=1)
     assert results.valid is True

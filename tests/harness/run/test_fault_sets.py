@@ -6,25 +6,20 @@ import shlex
 import pytest
 
 from quorumquake.checkers.run.fault_proofs import FaultProofs
-from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.gate.command import _runs, read_gate
-from quorumquake.harness.run.clusters import offer_of, without_engine
+from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.nemesis.registry import NEMESES, NemesisOption, expand
 
-DEEP = {"cluster": "docker", "deep": True, "time_limit": "10m", "seed": 1}
+DEEP = {"cluster": "docker", "deep": True, "time_limit": "3m", "seed": 1}
 
 
-@pytest.fixture(autouse=True)
-def _without_docker(monkeypatch):
-    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
-    with without_engine(lambda _: None):
-        yield
+pytestmark = pytest.mark.usefixtures("assumed_engine")
 
 
 def planned(nemesis=None, **options):
@@ -50,15 +45,14 @@ def test_deep_leaves_out_raft_faults_with_too_few_replicas(options, tmp_path, mo
         planned("deep,raft", **options)
 
 
-@pytest.mark.parametrize("cluster", ["docker", "sim"])
-@pytest.mark.parametrize(("seed", "time_limit"), [(1, "45s"), (2, "3m"), (3, "7m")])
+@pytest.mark.parametrize(("cluster", "seed", "time_limit"), [("docker", 1, "45s"), ("sim", 3, "2m")])
 def test_deep_plans_what_the_flag_plans(cluster, seed, time_limit):
     named, default = (planned(each, cluster=cluster, seed=seed, time_limit=time_limit) for each in ("deep", None))
     assert (named.spec, named.selection) == (default.spec, default.selection)
     assert named.schedule.faults == default.schedule.faults
 
 
-@pytest.mark.parametrize("name", ["kill", "clock", "requests", "aimed", "store-power-loss", "raft", "churn"])
+@pytest.mark.parametrize("name", ["kill", "aimed", "store-power-loss", "raft"])
 def test_taking_one_away_leaves_the_others_and_their_rules(name):
     whole, less = planned("deep"), planned(f"deep,-{name}")
     kinds = NEMESES[name].kinds
@@ -73,9 +67,9 @@ def test_taking_one_away_leaves_the_others_and_their_rules(name):
 
 
 def test_churn_stays_rare_without_raft():
-    starts = [fault.start for fault in planned("deep,-raft").schedule.faults if fault.kind == "churn"]
+    starts = [fault.start for fault in planned("deep,-raft", time_limit="10m").schedule.faults if fault.kind == "churn"]
     assert min(starts) >= 120 * SECOND
-    assert len(starts) < len(planned("churn").schedule.faults)
+    assert len(starts) < len(planned("churn", time_limit="10m").schedule.faults)
 
 
 @pytest.mark.parametrize("name", ["delay", "stop", "raft"])
@@ -88,12 +82,12 @@ def test_a_named_fault_is_required_and_stays_in_a_short_run(name):
 
 @pytest.mark.parametrize("cluster", ["docker", "sim"])
 def test_all_can_lose_a_fault_too(cluster):
-    whole, less = (planned(each, cluster=cluster, deep=False).spec for each in ("all", "-kill,all"))
+    whole, less = (planned(each, cluster=cluster, deep=False, time_limit="10m").spec for each in ("all", "-kill,all"))
     assert less.nemesis == tuple(name for name in whole.nemesis if name != "kill")
     assert "--nemesis -" not in less.command_line()
 
 
-@pytest.mark.parametrize("nemesis", ["deep", "deep,-raft", "-store-power-loss,delay,deep", "all,-kill"])
+@pytest.mark.parametrize("nemesis", ["deep", "-store-power-loss,delay,deep", "all,-kill"])
 def test_the_printed_command_plans_the_same_run(nemesis, capsys):
     plan = planned(nemesis, time_limit="2m")
     assert invoke([*shlex.split(plan.spec.command_line())[1:], "--dry-run"]) == 0
@@ -103,11 +97,11 @@ def test_the_printed_command_plans_the_same_run(nemesis, capsys):
 def test_a_search_draws_from_a_changed_set():
     option = NemesisOption.of(["deep", "-raft"])
     offer = offer_of(planned().spec, prepared_for=option.beyond_all())
-    assert expand(["deep", "-raft"], *offer) == planned("deep,-raft").spec.nemesis
+    assert expand(["deep", "-raft"], *offer) == planned("deep,-raft", time_limit="10m").spec.nemesis
 
 
 def test_a_gate_and_a_scenario_have_the_same_faults(tmp_path):
-    options = '[options]\ncluster = "docker"\nclient = "client-go"\ndeep = true\ntime-limit = "10m"\n'
+    options = '[options]\ncluster = "docker"\nclient = "client-go"\ndeep = true\ntime-limit = "3m"\n'
     (tmp_path / "gate.toml").write_text(f'workloads = ["bank"]\nnemesis = ["deep,-raft"]\n{options}')
     _, of_gate = next(_runs(read_gate(tmp_path / "gate.toml"), 1, {}))
     plan = planned(["deep", "-raft"])

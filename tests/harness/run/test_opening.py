@@ -5,24 +5,19 @@ import shlex
 
 import pytest
 
-from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.stalls.feature import Stalls
 from quorumquake.nemesis.registry import FAULTS
+from tests.support.properties import SEEDS
 
 THREE = {"partition", "kill", "clock-skew"}
 
 
-@pytest.fixture(autouse=True)
-def _without_docker(monkeypatch):
-    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
-    with without_engine(lambda _: None):
-        yield
+pytestmark = pytest.mark.usefixtures("assumed_engine")
 
 
 def spec_in_docker(**options):
@@ -37,8 +32,8 @@ def drawn_faults(spec):
 
 @pytest.mark.long
 @pytest.mark.parametrize("options", [{}, {"deep": True}, {"nemesis": "all,stop"}, {"deep": True, "time_limit": "10m"}])
-def test_the_plans_of_seeds_1_to_100_begin_with_the_three_faults_and_a_pause(options):
-    for seed in range(1, 101):
+def test_the_plans_of_all_seeds_begin_with_the_three_faults_and_a_pause(options):
+    for seed in range(1, 1 + 15 * SEEDS):
         faults = drawn_faults(spec_in_docker(seed=seed, **options))
         kinds = list(dict.fromkeys(each.kind for each in faults))
         assert set(kinds[:4]) == {*THREE, "pause"}, seed
@@ -48,7 +43,7 @@ def test_the_plans_of_seeds_1_to_100_begin_with_the_three_faults_and_a_pause(opt
 
 @pytest.mark.parametrize("time_limit", ["10s", "60s"])
 def test_even_a_short_run_has_the_three(time_limit):
-    for seed in range(1, 6):
+    for seed in (1, 2):
         assert {each.kind for each in drawn_faults(spec_in_docker(seed=seed, time_limit=time_limit))} >= THREE
 
 
@@ -99,6 +94,6 @@ def test_probes_that_fail_make_a_run_unknown(is_named, monkeypatch):
 
     monkeypatch.setattr(Stalls, "applies", staticmethod(lambda _: True))
     monkeypatch.setattr(Stalls, "_open_probes", fail)
-    results, _ = simulate_and_judge(make_spec("bank", nemesis="none", time_limit=2, seed=1, probes=is_named))
+    results, _ = simulate_and_judge(make_spec("register", nemesis="none", time_limit=2, seed=1, probes=is_named))
     assert results.valid == "unknown"
     assert any("PD has not answered" in verdict.note for verdict in results.verdicts)

@@ -15,7 +15,7 @@ from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_t
 from quorumquake.harness.run.stored import judge
 
 PAYMENTS = 'workload = "payments"\npayments = 10\nworkload-opt = { accounts = 200, regions = 4 }'
-BANK = 'workload = "bank"\nrate = 10'
+REGISTER = 'workload = "register"\nrate = 10'
 
 
 def spec_from(tmp_path, head, rates="[]"):
@@ -38,13 +38,13 @@ def test_payments_go_on_at_the_multiples_of_each_new_interval(tmp_path):
 @pytest.mark.parametrize("first", [10, 0])
 def test_other_workloads_follow_on_average(tmp_path, first):
     at_s = 3 if first else 0.05
-    spec = spec_from(tmp_path, f'workload = "bank"\nrate = {first}', f'[{{ at = "{at_s}s", rate = 60 }}]')
+    spec = spec_from(tmp_path, f'workload = "tso"\nrate = {first}', f'[{{ at = "{at_s}s", rate = 60 }}]')
     seconds = [op.time // SECOND for op in simulate_run(plan_run(spec)).ops(INVOKE_CODE)]
     assert 90 < seconds.count(4) + seconds.count(5) < 150
     assert (seconds.count(1) < 20) == bool(first)
 
 
-@pytest.mark.parametrize("head", [f"{PAYMENTS}\nconcurrency = 30", BANK], ids=["payments", "bank"])
+@pytest.mark.parametrize("head", [f"{PAYMENTS}\nconcurrency = 30", REGISTER], ids=["payments", "register"])
 def test_a_change_during_the_run_gives_the_history_of_a_planned_one(tmp_path, monkeypatch, head):
     changes = {1000: 1, 1200: 50, 1300: 3, 3000: 33.3, 4500: 7}  # by ms; some fall on the time of a payment
     tables = ", ".join(f'{{ at = "{at}ms", rate = {rate} }}' for at, rate in changes.items())

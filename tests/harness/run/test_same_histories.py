@@ -35,16 +35,17 @@ SERVICE = {"target": "asgi:examples.payments.app:app", "mapping": "examples/paym
 
 
 SIMULATED = sorted(WORKLOADS.keys() - {"placement", "raw", "storm", "table", "weak-reads"})
-SLOW = {"escrow", "http", "ingest", "ledger", "payments", "recovery"}
+QUICK = {"register"}
 
 
 @pytest.mark.parametrize(
-    "workload", [pytest.param(name, marks=[pytest.mark.long] * (name in SLOW)) for name in SIMULATED]
+    "workload", [pytest.param(name, marks=[pytest.mark.long] * (name not in QUICK)) for name in SIMULATED]
 )
 def test_a_workload_under_all_faults_is_valid_and_has_its_digest(judged, workload):
     options = SERVICE if workload == "http" else MIXED if WORKLOADS[workload].has_transactions else {}
     results, _ = judged(workload=workload, seed=7, nemesis="all", time_limit=15, **options)
     assert (results.valid, results.history_sha256[:16]) == (True, DIGESTS[workload])
+    assert workload in ("http", "recovery", "tso") or results.details_of("coverage")["ok_final"] >= 1
 
 
 @pytest.mark.long

@@ -182,13 +182,13 @@ def test_arguments_that_do_not_go_together_are_refused(arguments, sentence):
 
 
 def test_a_scenario_cannot_be_cut_off_unnoticed(tmp_path):
-    plan = plan_run(make_spec("bank", seed=3, time_limit=60))
+    plan = plan_run(make_spec("bank", seed=3, time_limit=20))
     operations = (PlannedOp(SECOND, 1, "read", {"id": 1, "via": "scan"}),)
     text = scenario_text(
         Scenario(dataclasses.replace(scenario_of(plan.spec, plan.schedule).spec, operations=operations))
     )
     file = tmp_path / "a.toml"
-    for end in range(0, len(text) - 2, 7):
+    for end in range(0, len(text) - 2, 11):
         file.write_text(text[:end])
         with pytest.raises(UsageError):
             read_scenario(file, {})

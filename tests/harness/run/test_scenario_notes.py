@@ -25,11 +25,6 @@ CASES = Path(__file__).parent / "cases"
 TESTS = Path(__file__).parents[2]
 
 
-@pytest.fixture(autouse=True)
-def no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
-
-
 @pytest.fixture
 def dry_run(tmp_path, capsys):
     """Return a function that checks a scenario's text without Docker, and returns the exit code and both outputs."""

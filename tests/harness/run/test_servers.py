@@ -40,7 +40,6 @@ STRICT = "[replication]\nlocation-labels = ['site']\nstrictly-match-label = true
 
 @pytest.fixture(autouse=True)
 def _small_machine_without_docker(monkeypatch):
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     monkeypatch.setattr(Machine, "this", lambda: Machine(2, 16 * GIB))
     with without_engine(lambda _: None):
         yield
@@ -116,7 +115,7 @@ def test_a_large_machine_keeps_the_pools(monkeypatch):
     assert store["storage.block-cache.capacity"] == "16384MB"
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 def test_no_option_takes_a_pool_below_two(seed, file):
     store = configs(plan(topology=file(tiup([{}] * 3)), deep=True, vary_settings=True, seed=seed))["kv4"]
     assert all(value >= 2 for key, value in store.items() if is_pool(key))

@@ -22,7 +22,6 @@ PARTITIONED = {"storage.engine": "partitioned-raft-kv"}
 @pytest.fixture
 def plan(tmp_path, monkeypatch):
     """Returns a function that plans a run. It takes the text of each file instead of its path."""
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     monkeypatch.setattr(Machine, "this", lambda: Machine(2, 16 * GIB))
 
     def make(**options):

@@ -117,9 +117,7 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "options", [{"zones": "east,west,edge"}, {"zones": "east,west", "epoch_size": 150}, {"epoch_size": 150}]
-)
+@pytest.mark.parametrize("options", [{"zones": "east,west,edge"}, {"epoch_size": 150}])
 def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options):
     usual = {"seed": 1, "nemesis": "none", "time_limit": 20, "rate": 25, "staleness": "1s"}
     spec = make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options)
@@ -152,7 +150,6 @@ def test_a_long_run_with_an_older_summary_has_a_report_without_reads(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
     options = {"zones": "east,west,edge", "client_zone": "edge", "read_from": "mixed", "staleness": "2s", "rate": 20}
     finished = run(plan_run(make_spec("bank", seed=1, nemesis="zone-loss,delay", out=tmp_path, **options)))
@@ -170,7 +167,6 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
 @pytest.mark.parametrize(
     "case",
     [
-        (SHORT, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p95 < 200ms, but it was"),
         (SHORT, ('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),

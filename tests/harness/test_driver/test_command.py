@@ -127,6 +127,7 @@ HANGS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", FAULTS + HANGS, ids=lambda fault: fault[0])
 def test_a_planted_fault_is_reported_with_its_rule(fault, monkeypatch):
     name, right, wrong, words = fault

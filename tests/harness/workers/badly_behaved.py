@@ -58,6 +58,8 @@ class Client:
 
     async def hold(self, value):
         self.seen = {"seen": value}
+        if isinstance(value, str):  # a file tells the test that the operation has begun
+            os.close(os.open(value, os.O_CREAT))
         await asyncio.sleep(60)
 
     async def leave(self, value):

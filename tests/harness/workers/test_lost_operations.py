@@ -5,13 +5,10 @@ import contextlib
 import os
 import random
 import signal
-import time
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.core import generators as gen
 from quorumquake.harness.core.interfaces import PENDING
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -21,6 +18,7 @@ from tests.harness.workers import test_worker_pool
 from tests.harness.workers.badly_behaved import Logging
 
 CONCURRENCY = 5
+MOST = 20_000  # operations; then a test stops waiting for its event
 
 
 @pytest.fixture(autouse=True)
@@ -29,15 +27,22 @@ def impatient(monkeypatch):
 
 
 class Ready:
-    """Always has an operation for every thread: a random one of ``kinds`` with a unique number."""
+    """Has an operation for every thread until it is enough: a random one of ``kinds`` with a unique number."""
 
-    def __init__(self, path: Path, kinds: dict[str, int], seed: int = 0) -> None:
+    def __init__(self, path, kinds, is_enough):
         self._path = str(path)
         self._kinds = kinds
-        self._random = random.Random(seed)
+        self._is_enough = is_enough
+        self._random = random.Random(0)
         self._given = 0
+        self.ended = Counter()  # by name and type, and by the word of the error
+
+    def is_over(self):
+        return self._is_enough(self.ended) or self._given > MOST
 
     def next(self, ctx):
+        if self.is_over():
+            return None
         free = [thread for thread in ctx.free if thread != NEMESIS]
         if not free:
             return PENDING
@@ -47,25 +52,17 @@ class Ready:
         return Op(-1, ctx.time, ctx.processes[free[0]], INVOKE, f, value)
 
     def update(self, op):
-        pass
+        if op.type != INVOKE:
+            self.ended.update([(op.f, op.type), op.error_word])
 
 
-def run(
-    folder: Path,
-    kinds: dict[str, int],
-    seconds: float,
-    *,
-    kill_every_s: float = 0.0,
-    deadline_ns: int = 300 * MILLISECOND,
-    stop_after_s: float = 60.0,
-) -> list[Op]:
-    """Run for some seconds and kill client processes at random. Return the history."""
-    began = time.monotonic()
+def run(folder, kinds, is_enough, *, kill_every_s=0.0, deadline_ns=300 * MILLISECOND, should_stop=lambda: False):
+    """Run until ``is_enough`` holds for those that ended, and kill client processes at random. Return the history."""
+    generator = Ready(folder / "begun", kinds, is_enough)
 
     async def kill(pool: WorkerPool) -> None:
         drawn = random.Random(1)
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
+        while not generator.is_over():
             await asyncio.sleep(drawn.uniform(0, 2 * kill_every_s))
             if victims := test_worker_pool.pids(pool):
                 with contextlib.suppress(ProcessLookupError):
@@ -73,15 +70,19 @@ def run(
 
     _, ops = test_worker_pool.run(
         folder,
-        gen.time_limit(Ready(folder / "begun", kinds), round(seconds * SECOND)),
+        generator,
         CONCURRENCY,
         workload=Logging,
         deadline_ns=deadline_ns,
         during=kill if kill_every_s else None,
-        should_stop=lambda: time.monotonic() > began + stop_after_s,
+        should_stop=should_stop,
     )
-    assert_the_truth(ops, (folder / "begun").read_text().split())
+    assert_the_truth(ops, begun_in(folder))
     return ops
+
+
+def begun_in(folder):
+    return (folder / "begun").read_text().split() if (folder / "begun").exists() else []
 
 
 def assert_the_truth(ops: list[Op], begun: list[str]) -> None:
@@ -110,32 +111,32 @@ def assert_the_truth(ops: list[Op], begun: list[str]) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("f", ["log_and_leave", "log_and_block", "log_and_hold", "log_and_refuse", "log_and_too_much"])
 def test_other_operations_go_on_however_one_ends(tmp_path, f):
-    ops = run(tmp_path, {"log": 60, f: 1}, 3)
+    ops = run(tmp_path, {"log": 30, f: 1}, lambda ended: ended[f, INFO] + ended[f, FAIL] >= 2 and ended["log", OK] > 90)
     assert any(op.f == f and op.type in {INFO, FAIL} for op in ops)
     assert any(op.f == "log" and op.type == OK for op in ops)
 
 
 @pytest.mark.long
 def test_all_operations_of_a_killed_client_process_are_recorded(tmp_path):
-    ops = run(tmp_path, {"log": 60, "log_and_leave": 1, "log_and_refuse": 5}, 5, kill_every_s=0.08)
+    kinds = {"log": 60, "log_and_leave": 1, "log_and_refuse": 5}
+    ops = run(tmp_path, kinds, lambda ended: ended["worker-died"] > 20 and ended["log", OK] > 20, kill_every_s=0.08)
     ends = Counter(str(op.error_word) for op in ops if op.type == INFO)
     assert ends["worker-died"] > 20, ends
 
 
 @pytest.mark.long
 def test_a_completion_that_cannot_be_recorded_retires_the_process(tmp_path):
-    # With this seed, one of the first operations is too long. These always begin, and have 30 s to end.
-    ops = run(tmp_path, {"log": 1, "log_and_far_too_long": 1}, 1, deadline_ns=30 * SECOND)
+    kinds = {"log": 1, "log_and_far_too_long": 1}
+    ops = run(tmp_path, kinds, lambda ended: ended["unrecordable"], deadline_ns=30 * SECOND)
     assert any(op.error_word == "unrecordable" for op in ops)
 
 
 @pytest.mark.long
 def test_cancelled_operations_are_not_confused_with_the_next_ones(tmp_path):
-    ops = run(tmp_path, {"log_and_hold": 1}, 60, deadline_ns=30 * SECOND, stop_after_s=0.5)
-    ends = [op for op in ops if op.type != INVOKE and op.value["number"] in begun_numbers(tmp_path)]
+    def all_hold():
+        return len(begun_in(tmp_path)) >= CONCURRENCY
+
+    ops = run(tmp_path, {"log_and_hold": 1}, lambda _: False, deadline_ns=30 * SECOND, should_stop=all_hold)
+    ends = [op for op in ops if op.type != INVOKE and str(op.value["number"]) in begun_in(tmp_path)]
     assert len(ends) >= CONCURRENCY
     assert {(op.type, op.error_word) for op in ends} == {(INFO, "cancelled")}
-
-
-def begun_numbers(folder: Path) -> set[int]:
-    return set(map(int, (folder / "begun").read_text().split()))

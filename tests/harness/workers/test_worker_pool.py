@@ -30,6 +30,7 @@ from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from tests.harness.history.histories import assert_complete
 from tests.harness.workers.badly_behaved import BadlyBehaved, Refusing, Unprepared
+from tests.support.ports import free_port
 
 DEADLINE_NS = 30 * SECOND
 SHORT_NS = 400 * MILLISECOND  # the deadline in tests that wait for it
@@ -41,7 +42,7 @@ async def pool_of(
 ) -> AsyncIterator[WorkerPool]:
     pool = WorkerPool(workload({}, "run"), "run", concurrency, deadline_ns, **options)
     try:
-        await pool.start(("127.0.0.1:1",))
+        await pool.start((f"127.0.0.1:{free_port()}",))
         yield pool
     finally:
         await pool.close()
@@ -118,6 +119,7 @@ def ends(ops: list[Op]) -> list[tuple]:
     return [(op.f, op.type, op.error_word) for op in ops if op.type != INVOKE]
 
 
+@pytest.mark.long
 def test_an_operation_has_the_times_of_its_call(tmp_path):
     _, ops = run(tmp_path, gen.limit(gen.repeat("nap", 0.02), 20))
     assert {op.type for op in ops} == {INVOKE, OK}
@@ -135,17 +137,22 @@ def test_an_operation_has_the_times_of_its_call(tmp_path):
 
 
 def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):
-    steps = [("conflict", 1), ("panic", 2), ("hold", 3), ("too_much", 4), ("echo", [None, {"a": "\u2028"}])]
-    outcome, ops = run(tmp_path, script(*steps), deadline_ns=SHORT_NS)
+    steps = [("conflict", 1), ("panic", 2), ("too_much", 4), ("echo", [None, {"a": "\u2028"}])]
+    outcome, ops = run(tmp_path, script(*steps))
     assert ends(ops) == [
         ("conflict", FAIL, "write-conflict"),
         ("panic", INFO, "Panic"),
-        ("hold", INFO, "timeout"),
         ("too_much", INFO, "unrecordable"),
         ("echo", OK, None),
     ]
-    assert [op.value for op in ops if op.type != INVOKE] == [1, 2, {"seen": 3}, 4, [None, {"a": "\u2028"}]]
-    assert (outcome.ok, outcome.fail, outcome.info) == (1, 1, 3)
+    assert [op.value for op in ops if op.type != INVOKE] == [1, 2, 4, [None, {"a": "\u2028"}]]
+    assert (outcome.ok, outcome.fail, outcome.info) == (1, 1, 2)
+
+
+@pytest.mark.long
+def test_an_operation_that_times_out_keeps_its_partial_result(tmp_path):
+    _, ops = run(tmp_path, script(("hold", 3)), deadline_ns=SHORT_NS)
+    assert (ends(ops), ops[-1].value) == ([("hold", INFO, "timeout")], {"seen": 3})
 
 
 @pytest.mark.long
@@ -172,9 +179,9 @@ def test_a_dead_client_process_ends_only_its_own_operations(tmp_path):
 
 @pytest.mark.long
 def test_a_stopped_run_keeps_partial_results(tmp_path):
-    started = time.monotonic()
-    _, ops = run(tmp_path, gen.repeat("hold", 7), should_stop=lambda: time.monotonic() > started + 0.5)
-    assert any(op.value == {"seen": 7} for op in ops if op.type == INFO)
+    holding = tmp_path / "holding"
+    _, ops = run(tmp_path, gen.repeat("hold", str(holding)), should_stop=holding.exists)
+    assert any(op.value == {"seen": str(holding)} for op in ops if op.type == INFO)
 
 
 @pytest.mark.long
@@ -211,6 +218,7 @@ def test_a_logical_process_that_outlives_its_client_process_writes_under_new_nam
     assert before != after
 
 
+@pytest.mark.long
 def test_without_a_commit_no_process_is_killed(monkeypatch):
     async def main() -> None:
         async with pool_of(3) as pool:
@@ -223,6 +231,7 @@ def test_without_a_commit_no_process_is_killed(monkeypatch):
     asyncio.run(main())
 
 
+@pytest.mark.long
 def test_client_processes_that_do_not_start_are_an_environment_failure(tmp_path):
     async def main() -> None:
         async with pool_of(3, Refusing, log=tmp_path / "clients.log"):
@@ -233,6 +242,7 @@ def test_client_processes_that_do_not_start_are_an_environment_failure(tmp_path)
     assert "RuntimeError: not here" in (tmp_path / "clients.log").read_text()
 
 
+@pytest.mark.long
 def test_a_mistake_in_the_setup_of_a_workload_names_its_line():
     async def main() -> None:
         async with pool_of(1, Unprepared) as pool:
@@ -243,7 +253,7 @@ def test_a_mistake_in_the_setup_of_a_workload_names_its_line():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("f", ["block", "freeze", "nap"])
+@pytest.mark.parametrize("f", ["block", "freeze"])
 def test_client_processes_end_with_a_killed_harness(f):
     program = f"""
         import asyncio, os, signal

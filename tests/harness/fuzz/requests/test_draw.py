@@ -7,6 +7,7 @@ from quorumquake.harness.fuzz.requests.calls import left_out as left_out_on
 from quorumquake.harness.fuzz.requests.draw import draw_batch, draw_program
 from quorumquake.harness.fuzz.requests.play import settings_of
 from quorumquake.harness.records.fuzz.request_steps import BASIC, EVENTS, KINDS, NEVER_DRAWN, SETTINGS
+from tests.support.properties import SEEDS
 from tests.support.request_bugs import FeedKeepsLockOfOverlappedRollback
 from tests.support.request_programs import drawn, outcomes_on, sent_by
 
@@ -63,7 +64,7 @@ def test_a_batch_has_no_setting_that_is_left_out():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
 def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
     sent = [sent for program in draw_batch(Streams(seed), 120, (), (), with_events=0) for sent in sent_by(program)]
     assert any("commit_ts_expired" in exchange.answer.get("error", ()) for exchange in sent)
@@ -72,7 +73,7 @@ def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
 def test_in_one_batch_a_wait_follows_a_rollback_that_only_marks_a_commit(seed):
     programs = draw_batch(Streams(seed), 120, (), (), with_events=0)
     last = (

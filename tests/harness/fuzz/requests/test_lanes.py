@@ -15,6 +15,7 @@ from quorumquake.harness.fuzz.requests import turns as request_turns
 from quorumquake.harness.fuzz.requests.lanes import RequestLanes
 from quorumquake.harness.fuzz.requests.play import settings_of, store_settings
 from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, after_pause
+from tests.support.properties import SEEDS
 from tests.support.request_programs import drawn, program_of, trace_on
 
 PUT = "1 begin; 1 write a; 1 prewrite; 1 commit"
@@ -109,8 +110,9 @@ def test_stretches_run_side_by_side_and_their_timestamps_never_overlap(bench_of)
     assert all(max(earlier) < min(later) for earlier, later in itertools.pairwise(spans))
 
 
-@pytest.mark.parametrize("count", [30, pytest.param(500, marks=pytest.mark.long)])
-def test_a_program_gets_the_same_answers_beside_others_as_alone(bench_of, monkeypatch, count):
+@pytest.mark.long
+def test_a_program_gets_the_same_answers_beside_others_as_alone(bench_of, monkeypatch):
+    count = 100 * SEEDS
     programs = [drawn(seed).without(["set"]) for seed in range(count)]
     alone = [trace_on(ModelStore, program) for program in programs]
 
