@@ -78,6 +78,7 @@ def test_the_deep_settings_lie_over_ours_and_over_those_of_the_user(tmp_path):
         config(deep=True, kv_config=file)
 
 
+@pytest.mark.long
 def test_faults_at_a_leader_outlast_an_election():
     def shortest(**options):
         plans = [
@@ -100,6 +101,7 @@ def test_a_deep_gate_has_the_workload_scans_once(workloads):
     assert [spec.workload for _, spec in _runs(GateFile(workloads), 1, {})] == workloads
 
 
+@pytest.mark.long
 def test_a_short_deep_run_is_valid_and_names_what_it_missed():
     results, _ = simulate_and_judge(make_spec("register", deep=True, **CALM))
     assert (results.valid, results.warnings) == (True, ["this deep run had no stale reads or garbage collection"])

@@ -88,6 +88,7 @@ def test_no_server_gets_a_read_or_a_prewrite_below_the_safe_point(monkeypatch, w
     assert min(margins) >= 0
 
 
+@pytest.mark.long
 def test_a_workload_cannot_read_a_snapshot_that_may_be_collected(monkeypatch):
     first = []
 

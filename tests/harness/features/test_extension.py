@@ -42,12 +42,14 @@ def test_a_run_with_few_operations_goes_on_until_they_are_enough(tmp_path):
     assert [fault.start_ns >= LIMIT_S * SECOND + CALM_NS for fault in later] == [True]
 
 
+@pytest.mark.long
 def test_a_run_that_never_shows_enough_ends_after_twice_its_time(tmp_path):
     history, coverage = carry_out(tmp_path, extends=True, seed=1, rate=1)
     assert coverage.valid == "unknown"
     assert 2 * LIMIT_S * SECOND - 5 * SECOND < history.time[-1] < 2 * LIMIT_S * SECOND + 15 * SECOND
 
 
+@pytest.mark.long
 def test_a_run_that_has_shown_enough_ends_on_time(tmp_path):
     history, coverage = carry_out(tmp_path, extends=True, seed=7, rate=4)
     assert coverage.valid is True

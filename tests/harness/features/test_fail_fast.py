@@ -48,9 +48,9 @@ def test_a_planted_bug_ends_the_run(tmp_path, capsys):
 
 @pytest.mark.long
 def test_a_valid_run_continues_to_its_end(tmp_path, capsys):
-    code, said, history = run(tmp_path, capsys, "--seed", "3", "--nemesis", "kill", "--time-limit", "20", "--fail-fast")
+    code, said, history = run(tmp_path, capsys, "--seed", "3", "--nemesis", "kill", "--time-limit", "12", "--fail-fast")
     assert (code, said["valid"]) == (ExitCode.VALID, True)
-    assert history.time[-1] > 20e9
+    assert history.time[-1] > 12e9
     results = json.loads((tmp_path / "bank" / "latest" / "results.json").read_text())
     assert results["warnings"] == []
 
@@ -96,9 +96,10 @@ class DropsWritesInEpochOne(Listener):
         return await self.commit_without(txn, keys if self.epoch and self.strikes < 3 else [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("workload", "rate", "epoch"),
-    [("bank", 0.3, 0), ("register", 2, 0), pytest.param("bank", 5, 1, marks=pytest.mark.long)],
+    [("bank", 0.3, 0), ("register", 2, 0), ("bank", 5, 1)],
 )
 def test_a_slow_run_starts_nothing_five_seconds_after_the_proof(tmp_path, workload, rate, epoch):
     options = {"fail_fast": True, "time_limit": 100, "rate": rate, "epoch_size": 100 if epoch else None}

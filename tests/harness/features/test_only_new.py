@@ -32,7 +32,7 @@ from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import first_finding
 from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.run.test_disk_exits import DEFECT, MANIFEST, ended, failing, panic
-from tests.support.forked import quorumquake
+from tests.compat.conftest import call
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 
@@ -153,6 +153,7 @@ def test_it_combines_with_a_file_also_over_epochs():
     assert [(each.anomaly, each.count) for each in known] == [("server-crash", 5), ("unreadable-data", 2)]
 
 
+@pytest.mark.long
 def test_a_planted_stale_read_still_fails(tmp_path):
     scenario = Path(__file__).parents[2] / "scenarios" / "wall-clock-lease.toml"
     spec = read_scenario(scenario, {"only-new": True, "out": str(tmp_path)}).spec
@@ -194,23 +195,24 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
         assert link in text
         assert label.versions in " ".join(text.split())
 
-    accepted = quorumquake("check", folder.path, "--only-new", "--details")
-    assert accepted.returncode == ExitCode.VALID, accepted.stdout
-    assert "warning" not in accepted.stdout
-    quorumquake("check", folder.path, "--only-new", "--save")
+    accepted = call("check", folder.path, "--only-new", "--details")
+    assert accepted.code == ExitCode.VALID, accepted.out
+    assert "warning" not in accepted.out
+    call("check", folder.path, "--only-new", "--save")
     results = read_results(folder)
     xml = junit({"run": RunOutcome(ExitCode.VALID, "", "", "", known=results.known)}).decode()
-    for text in (accepted.stdout, write_report(folder, history).read_text(), xml):
+    for text in (accepted.out, write_report(folder, history).read_text(), xml):
         assert label.link in text
         assert label.versions in " ".join(text.split())
     assert xml.count("<skipped") == 1
 
     crash = ServerExit(122 * SECOND, "kv1", 1, "crash", [DEFECT], restarted=123 * SECOND)
     folder.write_json(folder.exits, [replace(LOST_MANIFEST, time=121 * SECOND), crash])
-    assert quorumquake("check", folder.path, "--only-new").returncode == ExitCode.ANOMALY
+    assert call("check", folder.path, "--only-new").code == ExitCode.ANOMALY
     assert read_results(folder).anomaly_names() == ["server-crash"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fix", "code"), [("v8.5.6", ExitCode.VALID), ("v8.5.4", ExitCode.ANOMALY)])
 def test_a_stored_run_keeps_what_it_accepted_after_the_bug_got_a_fix(fix, code, tmp_path, monkeypatch):
     folder = stored(tmp_path, only_new=True)
@@ -222,6 +224,7 @@ def test_a_stored_run_keeps_what_it_accepted_after_the_bug_got_a_fix(fix, code, 
     assert labels(today)[1] == ([] if code == ExitCode.VALID else ["regression"])
 
 
+@pytest.mark.long
 def test_a_stored_run_does_not_accept_a_finding_that_was_added_later(tmp_path):
     folder = stored(tmp_path, only_new=True)
     folder.write_json(folder.spec, json.loads(folder.spec.read_text()) | {"shipped": {"repeated-raw-write": []}})

@@ -18,8 +18,8 @@ from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.words.reach import missed_line, reach_lines
+from tests.compat.conftest import call
 from tests.harness.features.alone import alone, during_run
-from tests.support.forked import quorumquake
 
 NOTHING = Reach(dict.fromkeys(ROWS), "no store answered")
 
@@ -116,21 +116,22 @@ def test_a_wrong_requirement_is_refused(text):
 
 @pytest.mark.long
 def test_a_simulated_run_counts_what_its_faults_did_and_a_check_says_the_same(tmp_path):
-    done = quorumquake("run", "bank", "--seed", "7", "--time-limit", "30", "--out", tmp_path, "--details")
+    done = call("run", "bank", "--seed", "7", "--time-limit", "30", "--out", tmp_path, "--details")
     folder = RunFolder.open(tmp_path / "latest")
     counts = json.loads(folder.results.read_text())["reach"]["counts"]
-    assert all(f"{counts[f'{kind}s']} {kind}," in done.stdout for kind in ("split", "merge"))  # the verified faults
+    assert all(f"{counts[f'{kind}s']} {kind}," in done.out for kind in ("split", "merge"))  # the verified faults
     assert all(counts[row] for row in ("elections", "flushes", "snapshots-with-data", "locks-resolved"))
     line = "Not seen: long values, versions collected. Not measured: compactions."
-    assert all(line in text for text in (done.stdout, quorumquake("check", folder.path, "--details").stdout))
+    assert all(line in text for text in (done.out, call("check", folder.path, "--details").out))
     assert line in folder.report.read_text()
     folder.reach.write_text("[]")
-    assert "reach.json is not a table" in quorumquake("check", folder.path).stderr
+    assert "reach.json is not a table" in call("check", folder.path).err
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("row", "code"), [("locks-resolved", ExitCode.VALID), ("elections", ExitCode.UNKNOWN)])
-def test_a_gate_is_unknown_without_what_it_requires(tmp_path, row, code):
+def test_a_gate_is_unknown_without_what_it_requires(tmp_path, monkeypatch, row, code):
+    monkeypatch.chdir(tmp_path)
     (tmp_path / "gate.toml").write_text(f"""
         workloads = ["bank"]
         nemesis = ["none"]
@@ -138,9 +139,9 @@ def test_a_gate_is_unknown_without_what_it_requires(tmp_path, row, code):
         require = ["{row}"]
         options = {{ cluster = "sim", time-limit = "5s" }}
     """)
-    done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", "--details", cwd=tmp_path)
-    assert done.returncode == code
-    assert done.stdout.startswith("1 run: 1 valid")
-    assert "Not seen in any valid run: elections" in done.stdout
+    done = call("gate", "gate.toml", "--junit", "junit.xml", "--details")
+    assert done.code == code
+    assert done.out.startswith("1 run: 1 valid")
+    assert "Not seen in any valid run: elections" in done.out
     errors = [each.text for each in ET.parse(tmp_path / "junit.xml").iterfind("testcase/error")]
     assert errors == ["Elections: 0 seen, 1 required.\n"] * (code == ExitCode.UNKNOWN)

@@ -70,6 +70,7 @@ def test_a_replica_that_promises_too_much_is_found(run, workload):
     assert "stale-read" in results.anomaly_names()
 
 
+@pytest.mark.long
 def test_a_run_whose_safe_timestamps_all_precede_the_set_up_is_unknown(run):
     results, _ = run("bank", age_ms=5000)
     assert results.valid == "unknown"

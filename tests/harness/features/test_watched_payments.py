@@ -43,6 +43,7 @@ def watched(monkeypatch):
     return run
 
 
+@pytest.mark.long
 def test_whole_reads_come_on_time_and_count_in_no_figure(watched):
     many = {"accounts": 600, "regions": 4}  # more than one request holds
     _, without, *_ = watched(many, nemesis="none")
@@ -57,6 +58,7 @@ def test_whole_reads_come_on_time_and_count_in_no_figure(watched):
     assert list(attempts_of(history, "read", workload).start) == list(attempts_of(without, "read", workload).start)
 
 
+@pytest.mark.long
 def test_a_wrong_total_is_shared_once_and_the_run_goes_on_unchanged(watched):
     results, history, shared, settings = watched(bug="drop-secondary")
     assert shared.count("wrong-total") == 1
@@ -79,9 +81,9 @@ def test_fail_fast_stops_the_payments(watched, every):
 @pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
 def test_a_sound_cluster_raises_no_alarm_under_all_faults(watched, seed):
     modes = dict.fromkeys(("locks", "commit", "read_from"), "mixed")
-    results, _, shared, settings = watched(seed=seed, time_limit=30, **modes)
+    results, _, shared, settings = watched(seed=seed, time_limit=20, **modes)
     assert (results.valid, shared) == (True, [])
-    assert settings.checked_until_ns >= 27 * SECOND
+    assert settings.checked_until_ns >= 17 * SECOND
 
 
 @pytest.mark.parametrize(

@@ -64,6 +64,7 @@ def test_deep_garbage_collection_waits_for_a_feed_that_lags(monkeypatch):
     assert 1 < len(set(in_force)) < len(in_force) - 3
 
 
+@pytest.mark.long
 def test_a_failure_of_the_subscriber_leaves_only_the_feed_unknown(monkeypatch):
     monkeypatch.setattr(SimChangeFeed, "subscribe", lambda *_: 1 / 0)
     results, _ = simulate_and_judge(spec("register", nemesis="none", time_limit=2, rate=75))

@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 
+import pytest
+
 from quorumquake.cluster.api.feed import FeedLock, FeedMessage, FeedRow
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.commit_record.record import FeedRecord
@@ -79,6 +81,7 @@ async def test_an_interruption_drops_the_service_safe_point(cluster):
     assert isinstance(guest.entries[-1], Stuck)
 
 
+@pytest.mark.long
 @on_cluster
 async def test_a_stuck_feed_names_its_lock_and_frees_the_garbage_during_the_run(cluster):
     async with following(cluster, lambda message: message._replace(resolved_ts=min(message.resolved_ts, 1))) as guest:

@@ -201,6 +201,7 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     assert [line.split(":")[0] for line in lines if not line.startswith(" ")][:2] == ["new", "accepted"]
 
 
+@pytest.mark.long
 def test_shrinking_that_runs_out_of_time_says_so_in_the_signature(virtual_clock):
     def run(programs):
         if search.tally.result.drawn:  # each trial takes long

@@ -90,6 +90,7 @@ def test_short_batches_and_a_continued_search_go_on_with_the_next_kind(tmp_path)
     assert [batch.verified for batch in batches] == [{"partition": 1}, {}, {"kill": 1}, {"pause": 1}]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restart_s", [0, 20])
 def test_faults_are_short_and_the_cluster_recovers_between_them_even_after_a_slow_restart(tmp_path, restart_s):
     search = Search(tmp_path, "kill,pause")

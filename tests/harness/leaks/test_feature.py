@@ -235,6 +235,7 @@ def test_compare_shows_the_peaks_and_the_leaks_and_they_decide_nothing(original,
     assert codes[0] == codes[1]
 
 
+@pytest.mark.long
 def test_a_long_run_keeps_its_leaks(tmp_path):
     spec = make_spec("register", seed=1, nemesis="none", time_limit=2, epoch_size=60, out=str(tmp_path / "runs"))
     with mock.patch.object(running, "write_report"):

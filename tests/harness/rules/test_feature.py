@@ -130,6 +130,7 @@ def test_nothing_is_judged_during_the_run(run):
     run.checker.assert_not_called()
 
 
+@pytest.mark.long
 def test_a_long_run_is_checked_once(run, tmp_path):
     run.folder = recorded(tmp_path, epoch_size=60)
     results = run.check(broken(), FORGOTTEN, broken_rules="fail", only_new=True)
@@ -203,6 +204,7 @@ def test_a_breach_says_what_else_may_be_to_blame(run):
     assert run.check(broken("safe-ts")).exit_code == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["report", "fail"])
 def test_all_reports_show_the_messages_in_order(run, how):
     terminal = run_output(run.check(broken(), broken_rules=how), run.history, output_of({"details": True}), run.folder)

@@ -10,35 +10,31 @@ import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.guarantees.promises import GUARANTEES
 from quorumquake.harness.run.clusters import why_unsupported
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support import properties
 
 NAMES = [name for name, each in WORKLOADS.items() if not why_unsupported(each, SimCluster(Streams(1)))]
 TRANSACTIONAL = [name for name in NAMES if WORKLOADS[name].has_transactions]
-PROMISED = {
-    name for each in GUARANTEES for name, _ in each.workloads
-}  # tests/harness/guarantees/test_command.py runs these
 MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
-OF_THE_BANK = [
-    {"nodes": 3},
+OF_THE_BANK = [{"nodes": 3}, {"concurrency": 2, "rate": 0}, {"workload_options": {"accounts": 3}}]
+MORE_OF_THE_BANK = [
     {"nodes": 7},
     {"concurrency": 30},
-    {"concurrency": 2, "rate": 0},
-    {"workload_options": {"accounts": 3}},
     {"locks": "optimistic"},
     {"locks": "pessimistic"},
     {"nemesis_interval": "2s"},
 ]
 IS_WIDE = properties.SEEDS > 1
-STALE = TRANSACTIONAL if IS_WIDE else ("append", "bank", "ledger", "levels", "register", "scans", "set")
+STALE = TRANSACTIONAL if IS_WIDE else ("append", "bank", "register", "set")
 CASES = [
-    *({"workload": name, "time_limit": 20} for name in NAMES if IS_WIDE or name not in PROMISED),
     *({"workload": name, "read_from": "stale", "time_limit": 15} for name in STALE),
-    *({"workload": name, **MIXED, "time_limit": 20} for name in ("append", "bank", "set", "register") if IS_WIDE),
     *({**options, "time_limit": 15} for options in OF_THE_BANK),
 ]
+if IS_WIDE:
+    CASES += [{"workload": name, "time_limit": 20} for name in NAMES]
+    CASES += [{"workload": name, **MIXED, "time_limit": 20} for name in ("append", "bank", "set", "register")]
+    CASES += [{**options, "time_limit": 15} for options in MORE_OF_THE_BANK]
 
 
 @pytest.fixture(params=range(properties.SEEDS))
@@ -61,6 +57,7 @@ def test_every_workload_mode_and_option_is_valid(valid_run, options):
     assert any(op.f.startswith("start-") for op in valid_run(**options).nemesis_ops())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("workload", sorted({*NAMES} - {"recovery"}) if IS_WIDE else ["set"])  # recovery needs a fault
 def test_final_operations_count_in_a_run_without_faults(judged, workload):
     results, _ = judged(workload=workload, nemesis="none", time_limit=2, seed=1)

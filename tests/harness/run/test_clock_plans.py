@@ -11,10 +11,9 @@ from quorumquake.harness.explore.rounds.command import RoundsTally, _checked_sam
 from quorumquake.harness.explore.rounds.survey import preview_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario
-from tests.support.forked import quorumquake
+from tests.compat.conftest import call
 
 GATE = 'workloads = ["bank"]\nseeds = "1"\n[options]\ncluster = "docker"\ntime-limit = "2m"\n'
-NO_ENGINE = "unix:///nonexistent/docker.sock"
 
 
 @pytest.fixture
@@ -46,17 +45,15 @@ def test_the_servers_of_a_written_clock_fault_are_checked_before_the_run(tmp_pat
     assert plan_run(read_scenario(tmp_path / "s.toml", {}).spec).cluster.needs_clocks
 
 
-def on_arm():
-    platform.machine = lambda: "aarch64"
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("command", ["run bank --cluster docker --seed 1", "gate gate.toml"])
-def test_a_dry_run_names_a_default_fault_that_it_drops(command, tmp_path):
+def test_a_dry_run_names_a_default_fault_that_it_drops(command, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(platform, "machine", lambda: "aarch64")
     (tmp_path / "gate.toml").write_text(GATE)
-    done = quorumquake(*command.split(), "--dry-run", cwd=tmp_path, prepare=on_arm, DOCKER_HOST=NO_ENGINE)
-    assert done.returncode == ExitCode.VALID, done.stderr
-    said = " ".join(done.stderr.split())
+    done = call(*command.split(), "--dry-run")
+    assert done.code == ExitCode.VALID, done.err
+    said = " ".join(done.err.split())
     assert [words in said for words in ("clock-skew", "x86-64", "lack of time")] == [True] * 3, said
 
 

@@ -93,6 +93,7 @@ def test_a_role_that_is_briefly_unknown_only_delays_its_step(play):
     assert (objection(results), any("late" in warning for warning in results.warnings)) == ("", True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["leader-transfer", "merge"])
 def test_a_change_of_a_region_takes_no_other_region(play, kind):
     steps = step("split", "", 0, 0, key=13), step("kill", "region-leader", 1, 9), step(kind, "", 2, 0, key=0)
@@ -103,6 +104,7 @@ def test_a_change_of_a_region_takes_no_other_region(play, kind):
 DELAY = step("delay", "kv1", 1, 6, delay_ms=100)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("first", "second", "thing", "values_ms"),
     [

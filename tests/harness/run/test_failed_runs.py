@@ -2,12 +2,15 @@
 
 import json
 
+import pytest
+
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 
 
+@pytest.mark.long
 def test_the_report_names_the_exception(tmp_path, monkeypatch):
     start = SimCluster.start
 

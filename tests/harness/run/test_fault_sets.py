@@ -52,6 +52,7 @@ def test_deep_plans_what_the_flag_plans(cluster, seed, time_limit):
     assert named.schedule.faults == default.schedule.faults
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["kill", "aimed", "store-power-loss", "raft"])
 def test_taking_one_away_leaves_the_others_and_their_rules(name):
     whole, less = planned("deep"), planned(f"deep,-{name}")
@@ -87,6 +88,7 @@ def test_all_can_lose_a_fault_too(cluster):
     assert "--nemesis -" not in less.command_line()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nemesis", ["deep", "-store-power-loss,delay,deep", "all,-kill"])
 def test_the_printed_command_plans_the_same_run(nemesis, capsys):
     plan = planned(nemesis, time_limit="2m")

@@ -85,6 +85,7 @@ def test_new_servers_are_probed_if_they_must_recover(options, has_probes, monkey
     assert settling.join() is has_probes
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_named", [False, True])
 def test_probes_that_fail_make_a_run_unknown(is_named, monkeypatch):
     """The simulation stands in for Docker, where alone a run has probes by default."""

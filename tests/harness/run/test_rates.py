@@ -24,6 +24,7 @@ def spec_from(tmp_path, head, rates="[]"):
     return read_scenario(path, {}).spec
 
 
+@pytest.mark.long
 def test_payments_go_on_at_the_multiples_of_each_new_interval(tmp_path):
     spec = spec_from(tmp_path, PAYMENTS, '[{ at = "1.95s", rate = 40 }, { at = "4s", rate = 2 }]')
     history = simulate_run(plan_run(spec))
@@ -35,6 +36,7 @@ def test_payments_go_on_at_the_multiples_of_each_new_interval(tmp_path):
     assert judge(history, spec).valid is True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", [10, 0])
 def test_other_workloads_follow_on_average(tmp_path, first):
     at_s = 3 if first else 0.05
@@ -44,6 +46,7 @@ def test_other_workloads_follow_on_average(tmp_path, first):
     assert (seconds.count(1) < 20) == bool(first)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("head", [f"{PAYMENTS}\nconcurrency = 30", REGISTER], ids=["payments", "register"])
 def test_a_change_during_the_run_gives_the_history_of_a_planned_one(tmp_path, monkeypatch, head):
     changes = {1000: 1, 1200: 50, 1300: 3, 3000: 33.3, 4500: 7}  # by ms; some fall on the time of a payment

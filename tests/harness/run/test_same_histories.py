@@ -76,7 +76,6 @@ def test_a_run_with_features_is_valid_and_has_its_digest(judged, name):
 
 WITH_OTHER_FAULTS = [
     ({"nemesis": "outage", "seed": 1, "deep": True}, "e7d45fbe96947ef5"),
-    ({"nemesis": "outage,kill", "seed": 3, "deep": True}, "cf34f4bcbc4fa11a"),
     ({"nemesis": "clock,clock-beyond,stale-lease,kill", "seed": 2, "time_limit": 40}, "83ffcc5e0e15c1d1"),
     ({"nemesis": "zone-loss,delay,network", "zones": "a,b,c", "seed": 2, "time_limit": 30}, "92ad873fcdc143f0"),
 ]

@@ -60,7 +60,20 @@ def test_every_drawn_schedule_survives_a_file(tmp_path_factory, seed, kinds, dat
 @pytest.mark.long
 def test_a_scenario_has_the_history_of_its_run(tmp_path, capsys):
     file, again = tmp_path / "a.toml", tmp_path / "b.toml"
-    run = ["run", "append", "--seed", "3", "--time-limit", "12", "--commit", "mixed", "--out", str(tmp_path)]
+    run = [
+        "run",
+        "append",
+        "--seed",
+        "3",
+        "--time-limit",
+        "12",
+        "--rate",
+        "20",
+        "--commit",
+        "mixed",
+        "--out",
+        str(tmp_path),
+    ]
     code = invoke([*run, "--save-scenario", str(file)])
     assert invoke(["run", "--scenario", str(file), "--out", str(tmp_path), "--save-scenario", str(again)]) == code
     assert "The history is the same as the recorded one." in capsys.readouterr().err
@@ -219,7 +232,9 @@ def test_a_fault_that_the_cluster_cannot_have_is_refused(tmp_path):
 @pytest.mark.long
 def test_a_repeated_scenario_has_another_timing_each_time(tmp_path, capsys):
     file = tmp_path / "a.toml"
-    file.write_text(BY_HAND.replace('"30s"', '"23s"').replace("seed = 4", 'seed = 4\nbug = "skip-write-conflict"'))
+    file.write_text(
+        BY_HAND.replace('"30s"', '"23s"').replace("seed = 4", 'seed = 4\nrate = 25\nbug = "skip-write-conflict"')
+    )
     assert (
         invoke(["run", "--scenario", str(file), "--repeat", "2", "--details", "--out", str(tmp_path)])
         == ExitCode.ANOMALY

@@ -26,7 +26,7 @@ from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.nemesis.registry import why_unavailable
-from tests.support.forked import quorumquake
+from tests.compat.conftest import call
 from tests.support.properties import examples
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
@@ -161,6 +161,7 @@ def test_a_typed_topology_wins_over_the_version_in_a_file_of_options():
     assert spec_of("bank", typed, {"topology": str(TIUP), "version": "v7.5.7"}).releases == ("v7.5.7",)
 
 
+@pytest.mark.long
 def test_a_scenario_and_a_stored_spec_repeat_without_the_file(tmp_path, monkeypatch):
     topology = Path(shutil.copy(TIUP, tmp_path))
     planned = plan(topology=topology, deep=True, nemesis="zone-loss")
@@ -233,13 +234,14 @@ def test_a_topology_that_could_not_start_is_refused(file, text, cause):
 
 
 @pytest.mark.long
-def test_each_command_that_creates_a_cluster_takes_a_topology(tmp_path):
+def test_each_command_that_creates_a_cluster_takes_a_topology(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     (wrong := tmp_path / "wrong.yaml").write_text("kind: Pod")
     (tmp_path / "gate.toml").write_text("workloads = ['bank']\n[options]\ncluster = 'docker'")
     in_docker = ("run bank", "explore", "guarantees", "test-driver --client client-go", "fuzz")
     for command in (*(f"{each} --cluster docker" for each in in_docker), "past-bugs", "cluster up", "gate gate.toml"):
-        done = quorumquake(*command.split(), "--topology", wrong.name, cwd=tmp_path)
-        assert (done.returncode, "only Pod" in done.stderr) == (ExitCode.USAGE, True), (command, done.stderr)
+        done = call(*command.split(), "--topology", wrong.name)
+        assert (done.code, "only Pod" in done.err) == (ExitCode.USAGE, True), (command, done.err)
 
 
 def test_a_gate_tests_its_versions_with_its_topology():

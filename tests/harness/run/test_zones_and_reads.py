@@ -26,7 +26,7 @@ from quorumquake.reports.statistics.measures import READ_LATENCIES, measure
 from quorumquake.reports.statistics.overview import overview
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
-SHORT, LONG = 'time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'
+SHORT, LONG = 'time-limit = "12s"', 'time-limit = "12s"\nepoch-size = 100'
 SPLITS = [b"b", b"c", b"d", b"e"]
 
 

@@ -138,6 +138,7 @@ def test_a_planted_fault_is_reported_with_its_rule(fault, monkeypatch):
     assert words in " ".join(contract_text(result).split())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("is_certain", "code"), [(True, ExitCode.ANOMALY), (False, ExitCode.UNKNOWN)])
 def test_an_error_blames_the_driver_only_if_the_cluster_certainly_serves(is_certain, code):
     assert run_one("timestamp", driver(*FAILS), lambda: asyncio.sleep(0, is_certain)).exit_code == code
@@ -151,6 +152,7 @@ def test_a_cluster_that_stops_serving_ends_the_tests():
         run_one("timestamp", driver(*FAILS), serves)
 
 
+@pytest.mark.long
 def test_an_error_that_does_not_repeat_is_forgiven():
     first_time = 'return {"error": "unavailable"} if b"/1/" in min(txn["writes"]) else commit(txn)'
     assert run_one("commit", driver("return commit(txn)", first_time), lambda: asyncio.sleep(0, True)).passed

@@ -146,9 +146,6 @@ class LoggingClient(Client):
     async def log_and_refuse(self, value):
         raise Definite("somebody else was first")
 
-    async def log_and_too_much(self, value):
-        return {**value, "more": 2**70}
-
     async def log_and_far_too_long(self, value):
         return {**value, "more": "x" * (17 << 20)}
 

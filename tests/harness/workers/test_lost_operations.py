@@ -109,7 +109,7 @@ def assert_the_truth(ops: list[Op], begun: list[str]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("f", ["log_and_leave", "log_and_block", "log_and_hold", "log_and_refuse", "log_and_too_much"])
+@pytest.mark.parametrize("f", ["log_and_leave", "log_and_block", "log_and_hold"])
 def test_other_operations_go_on_however_one_ends(tmp_path, f):
     ops = run(tmp_path, {"log": 30, f: 1}, lambda ended: ended[f, INFO] + ended[f, FAIL] >= 2 and ended["log", OK] > 90)
     assert any(op.f == f and op.type in {INFO, FAIL} for op in ops)

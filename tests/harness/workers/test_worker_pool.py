@@ -136,6 +136,7 @@ def test_an_operation_has_the_times_of_its_call(tmp_path):
     assert max(earliest) <= min(latest)  # with one origin for all processes, each operation spans its call
 
 
+@pytest.mark.long
 def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):
     steps = [("conflict", 1), ("panic", 2), ("too_much", 4), ("echo", [None, {"a": "\u2028"}])]
     outcome, ops = run(tmp_path, script(*steps))

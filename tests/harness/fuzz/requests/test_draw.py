@@ -39,12 +39,13 @@ def test_every_kind_is_drawn():
 def test_a_kind_that_is_left_out_is_never_drawn():
     """Each program lacks a third of the kinds, so each kind is tried many times."""
     optional = sorted(KINDS - BASIC)  # a reader needs one call
-    for seed in range(200):
+    for seed in range(60 * SEEDS):
         stream = Streams(seed)("program")
         left_out = stream.sample(optional, len(optional) // 3)
         assert draw_program(stream, left_out, has_events=True).kinds.isdisjoint(left_out)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("versions", "setting", "is_drawn"),
     [
@@ -63,22 +64,24 @@ def test_a_batch_has_no_setting_that_is_left_out():
     assert not any(settings_of(draw_batch(Streams(seed), 1, SETTINGS, (), with_events=1)[0]) for seed in range(10))
 
 
+@pytest.fixture(scope="module", params=range(1, 1 + SEEDS))
+def batch(request):
+    return draw_batch(Streams(request.param), 120, (), (), with_events=0)
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
-def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
-    sent = [sent for program in draw_batch(Streams(seed), 120, (), (), with_events=0) for sent in sent_by(program)]
+def test_in_one_batch_readers_overtake_commits_and_prewrites(batch):
+    sent = [sent for program in batch for sent in sent_by(program)]
     assert any("commit_ts_expired" in exchange.answer.get("error", ()) for exchange in sent)
     fallen_back = [exchange.request for exchange in sent if exchange.request.get("try_one_pc") and not exchange.answer]
     assert any(request.get("context", {}).get("is_retry_request") for request in fallen_back)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
-def test_in_one_batch_a_wait_follows_a_rollback_that_only_marks_a_commit(seed):
-    programs = draw_batch(Streams(seed), 120, (), (), with_events=0)
+def test_in_one_batch_a_wait_follows_a_rollback_that_only_marks_a_commit(batch):
     last = (
         outcome.sent[-1]
-        for program in programs
+        for program in batch
         for outcome in outcomes_on(FeedKeepsLockOfOverlappedRollback, program)
         if outcome.sent
     )

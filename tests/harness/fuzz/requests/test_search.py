@@ -257,6 +257,7 @@ def test_a_broken_promise_names_its_build(draw, is_tested):
     assert ("--against" in finding.signature) == ("--against" in finding.violation.explanation) != is_tested
 
 
+@pytest.mark.long
 def test_a_continued_search_counts_for_the_findings_in_its_tally(draw, tmp_path):
     class Tested(BothChanges, ReadPassesLocks):
         pass
@@ -325,6 +326,7 @@ def without_time(store, against):
     return searcher
 
 
+@pytest.mark.long
 def test_a_change_counts_before_it_is_shrunk_and_the_next_search_finds_the_one_behind_it(draw):
     draw("1 begin; 1 write b; 1 prewrite; 1 heartbeat; 2 begin one-phase; 2 write a; 2 prewrite")
     searcher = without_time(BothChanges, ModelStore)
