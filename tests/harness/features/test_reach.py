@@ -130,6 +130,7 @@ def test_a_simulated_run_counts_what_its_faults_did_and_a_check_says_the_same(tm
 
 @pytest.mark.long
 @pytest.mark.parametrize(("row", "code"), [("locks-resolved", ExitCode.VALID), ("elections", ExitCode.UNKNOWN)])
+@pytest.mark.usefixtures("runs_here")
 def test_a_gate_is_unknown_without_what_it_requires(tmp_path, monkeypatch, row, code):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "gate.toml").write_text(f"""

@@ -1,1 +1,1 @@
-from tests.harness.run.planning import machine_for_plans  # noqa: F401 (a fixture)
+from tests.harness.run.planning import machine_for_plans, runs_here  # noqa: F401 (fixtures)

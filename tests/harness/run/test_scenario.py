@@ -230,6 +230,7 @@ def test_a_fault_that_the_cluster_cannot_have_is_refused(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("runs_here")
 def test_a_repeated_scenario_has_another_timing_each_time(tmp_path, capsys):
     file = tmp_path / "a.toml"
     file.write_text(

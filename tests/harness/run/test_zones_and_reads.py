@@ -173,6 +173,7 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
         (SHORT, ('["stale-read-p95 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
     ],
 )
+@pytest.mark.usefixtures("runs_here")
 def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
     length, change, code, words = case
     shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', length)
