@@ -135,6 +135,7 @@ def test_garbage_collection_stays_below_the_safe_points_of_the_stores():
     carry_out(during)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("upgrades", [False, True])
 def test_with_an_upgrade_the_last_restore_begins_with_the_first_backup(upgrades):
     record = carry_out(lambda _: asyncio.sleep(300), upgrades=upgrades)
@@ -145,6 +146,7 @@ def test_with_an_upgrade_the_last_restore_begins_with_the_first_backup(upgrades)
     assert isinstance(record[-1], Complete)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_churn", [False, True])
 def test_under_churn_each_new_task_continues_at_the_published_checkpoint(has_churn):
     calls = []

@@ -30,7 +30,7 @@ from tests.harness.epochs.runs import Run
 from tests.workloads import saboteurs
 from tests.workloads.test_saboteurs import OPTIONS, SHORT, SIMULATED
 
-pytestmark = pytest.mark.usefixtures("nonsense")
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("nonsense")]
 
 LIBRARY = LibraryFacts("some-client", "1.0", can=("optimistic", "two-phase"), has_relay=True)
 STUCK = Mistake("unresolved-lock", "async", "the library failed at a lock")
@@ -120,7 +120,6 @@ def test_damage_can_fail_the_client_but_never_passes_tikv(torn):
     assert judged(*torn, client_anomalies="ignore").valid == "unknown"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("workload", sorted(set(SIMULATED) - {"bank", "http", "placement", "tso"}))
 def test_no_workload_blames_tikv_for_torn_transactions(workload):
     results = judged(*record(workload, Tears(most=8)))
@@ -132,7 +131,6 @@ class TearsOnStaleStore(Tears, saboteurs.AnswersFromThePast):
     """The library tears transactions, and the store has a bug too."""
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("workload", ["bank", "append"])
 def test_mistakes_do_not_hide_a_bug_of_tikv(workload):
     results = judged(*record(workload, TearsOnStaleStore(most=10**6), [STUCK, CRASH]))
@@ -145,7 +143,6 @@ def stale():
     return record("bank", saboteurs.AnswersFromThePast())
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("is_early", "valid"), [(True, "unknown"), (False, False)])
 def test_a_corrupt_write_explains_only_later_anomalies(stale, is_early, valid):
     spec, history = stale
@@ -155,7 +152,6 @@ def test_a_corrupt_write_explains_only_later_anomalies(stale, is_early, valid):
     assert judged(spec, History.from_ops(ops, check_of(spec).workload.encoder())).valid == valid
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("has_relay", [False, True])
 def test_the_origin_is_undecided_if_no_tap_saw_the_requests(has_relay):
     spec, history = record("register", saboteurs.DropsWrites(), [Mistake("unwatched", "result", "")] * has_relay)
@@ -164,7 +160,6 @@ def test_the_origin_is_undecided_if_no_tap_saw_the_requests(has_relay):
     assert ("reads were not checked" in text_of(results, history)) != has_relay
 
 
-@pytest.mark.long
 def test_the_origin_is_undecided_if_a_killed_client_has_torn_its_transaction():
     spec, history = record("bank", Tears(most=1))
     ops = list(history.ops())
@@ -189,7 +184,6 @@ def test_mistakes_can_be_ignored_or_known(clumsy):
     assert judged(*clumsy, client_anomalies="fail", known=known[:1]).valid is False
 
 
-@pytest.mark.long
 def test_a_failure_of_the_tap_blames_nobody():
     run = record("register", saboteurs.Saboteur(), [Mistake("relay-failure", "ended", "killed")])
     results = judged(*run, client_anomalies="fail")
@@ -228,7 +222,6 @@ def test_malformed_facts_neither_blame_tikv_nor_pass(torn, clumsy):
     assert "cannot be read" in text_of(results, clumsy[1])
 
 
-@pytest.mark.long
 def test_a_result_that_was_rejected_by_mistake_is_named_and_makes_no_slow_recovery_of_tikv():
     right = {"rule": "misread", "breaches": [{"rule": "isolation", "level": "SI"}]}
     run = record("register", saboteurs.Saboteur(), [Mistake("wrong-result", "snapshot", "text", facts=right)])
@@ -247,7 +240,6 @@ def test_a_malformed_note_is_refused():
         judged(*record("register", saboteurs.Saboteur(), [7], time_limit=1))
 
 
-@pytest.mark.long
 def test_a_note_in_the_next_epoch_explains_the_damage_in_an_epoch_and_in_the_feed(tmp_path):
     tears = Tears(most=1)
     tears.is_active = True

@@ -11,6 +11,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", StopMode)
 def test_each_way_to_stop(how, tmp_path, monkeypatch):
     class Stops(Feature):

@@ -212,7 +212,8 @@ CHECKS = (
 )
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in range(1, 25 * SEEDS))])
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(25 * SEEDS))
 def test_a_run_does_what_its_scenario_says_and_records_what_it_does(seed, tmp_path):
     print(draw_scenario(seed).text)  # noqa: T201 (pytest shows it after a failure)
     try:

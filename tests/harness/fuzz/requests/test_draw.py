@@ -12,11 +12,13 @@ from tests.support.request_bugs import FeedKeepsLockOfOverlappedRollback
 from tests.support.request_programs import drawn, outcomes_on, sent_by
 
 
+@pytest.mark.long
 def test_a_seed_draws_the_same_programs():
     first, again, other = (draw_batch(Streams(seed), 3, (), (), with_events=2) for seed in (1, 1, 2))
     assert first == again != other
 
 
+@pytest.mark.long
 def test_the_programs_of_a_batch_share_their_settings_and_only_some_have_events():
     for seed in range(3):
         programs = draw_batch(Streams(seed), 3, (), (), with_events=2)
