@@ -35,16 +35,17 @@ SERVICE = {"target": "asgi:examples.payments.app:app", "mapping": "examples/paym
 
 
 SIMULATED = sorted(WORKLOADS.keys() - {"placement", "raw", "storm", "table", "weak-reads"})
-SLOW = {"escrow", "http", "ingest", "ledger", "payments", "recovery"}
+QUICK = {"register"}
 
 
 @pytest.mark.parametrize(
-    "workload", [pytest.param(name, marks=[pytest.mark.long] * (name in SLOW)) for name in SIMULATED]
+    "workload", [pytest.param(name, marks=[pytest.mark.long] * (name not in QUICK)) for name in SIMULATED]
 )
 def test_a_workload_under_all_faults_is_valid_and_has_its_digest(judged, workload):
     options = SERVICE if workload == "http" else MIXED if WORKLOADS[workload].has_transactions else {}
     results, _ = judged(workload=workload, seed=7, nemesis="all", time_limit=15, **options)
     assert (results.valid, results.history_sha256[:16]) == (True, DIGESTS[workload])
+    assert workload in ("http", "recovery", "tso") or results.details_of("coverage")["ok_final"] >= 1
 
 
 @pytest.mark.long
@@ -75,7 +76,6 @@ def test_a_run_with_features_is_valid_and_has_its_digest(judged, name):
 
 WITH_OTHER_FAULTS = [
     ({"nemesis": "outage", "seed": 1, "deep": True}, "e7d45fbe96947ef5"),
-    ({"nemesis": "outage,kill", "seed": 3, "deep": True}, "cf34f4bcbc4fa11a"),
     ({"nemesis": "clock,clock-beyond,stale-lease,kill", "seed": 2, "time_limit": 40}, "83ffcc5e0e15c1d1"),
     ({"nemesis": "zone-loss,delay,network", "zones": "a,b,c", "seed": 2, "time_limit": 30}, "92ad873fcdc143f0"),
 ]

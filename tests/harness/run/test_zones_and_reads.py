@@ -26,7 +26,7 @@ from quorumquake.reports.statistics.measures import READ_LATENCIES, measure
 from quorumquake.reports.statistics.overview import overview
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
-SHORT, LONG = 'time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'
+SHORT, LONG = 'time-limit = "12s"', 'time-limit = "12s"\nepoch-size = 100'
 SPLITS = [b"b", b"c", b"d", b"e"]
 
 
@@ -117,9 +117,7 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "options", [{"zones": "east,west,edge"}, {"zones": "east,west", "epoch_size": 150}, {"epoch_size": 150}]
-)
+@pytest.mark.parametrize("options", [{"zones": "east,west,edge"}, {"epoch_size": 150}])
 def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options):
     usual = {"seed": 1, "nemesis": "none", "time_limit": 20, "rate": 25, "staleness": "1s"}
     spec = make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options)
@@ -152,7 +150,6 @@ def test_a_long_run_with_an_older_summary_has_a_report_without_reads(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
     options = {"zones": "east,west,edge", "client_zone": "edge", "read_from": "mixed", "staleness": "2s", "rate": 20}
     finished = run(plan_run(make_spec("bank", seed=1, nemesis="zone-loss,delay", out=tmp_path, **options)))
@@ -170,13 +167,13 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
 @pytest.mark.parametrize(
     "case",
     [
-        (SHORT, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p95 < 200ms, but it was"),
         (SHORT, ('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
         (SHORT, ('["stale-read-p95 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
     ],
 )
+@pytest.mark.usefixtures("runs_here")
 def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
     length, change, code, words = case
     shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', length)

@@ -58,6 +58,8 @@ class Client:
 
     async def hold(self, value):
         self.seen = {"seen": value}
+        if isinstance(value, str):  # a file tells the test that the operation has begun
+            os.close(os.open(value, os.O_CREAT))
         await asyncio.sleep(60)
 
     async def leave(self, value):
@@ -143,9 +145,6 @@ class LoggingClient(Client):
 
     async def log_and_refuse(self, value):
         raise Definite("somebody else was first")
-
-    async def log_and_too_much(self, value):
-        return {**value, "more": 2**70}
 
     async def log_and_far_too_long(self, value):
         return {**value, "more": "x" * (17 << 20)}
