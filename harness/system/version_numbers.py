@@ -3,6 +3,7 @@
 This is our own code, because semver refuses the tag ``v8.5.4-my_fix``, and packaging refuses ``9.0.0-alpha-17-gab12``.
 """
 
+import functools
 import re
 from typing import Final, NamedTuple
 
@@ -24,6 +25,7 @@ class Version(NamedTuple):
     has_patch: bool
 
 
+@functools.lru_cache
 def parse_version(text: str) -> Version | None:
     """Read a text that is only a version. None for a word such as ``nightly``, or one number such as a date."""
     found = _VERSION.fullmatch(text)

@@ -64,13 +64,14 @@ def draw_sample(tally: RoundsTally) -> Recipe:
 def turn_of(sort: Sort, tally: RoundsTally, guide: Guide, *, running: Sequence[Round] = (), version: str = "") -> Turn:
     """Return the next turn of a sort. Its random numbers do not depend on the turns of the other sorts."""
     drawn = tally.sorts_drawn.get(sort.name, 0)
+    reserved = reserved_nemeses()
     return Turn(
         drawn=drawn,
         stream=Streams(tally.seed)(sort.name, drawn + 1),
         tally=tally,
         running=running,
         given=tally.given_to_all | ({"version": version} if version else {}),
-        nemeses=[name for name in tally.nemeses if name not in reserved_nemeses()],
+        nemeses=[name for name in tally.nemeses if name not in reserved],
         themes=tally.themes.get(sort.name, ()),
         guide=guide,
     )
