@@ -1,7 +1,6 @@
 """The loop of every campaign: gives trials to workers until a limit or a signal ends it, and saves the tally."""
 
 import math
-import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -12,6 +11,7 @@ from typing import Final, NamedTuple
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.workers import TICK_S, Worker
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.terminal.console import say
 
 _SAVE_EVERY_S: Final = 1.0
@@ -116,7 +116,7 @@ class _Loop[R]:
         self._workers = list(workers)
         self._limits = limits
         self._must_stop = must_stop
-        self._deadline = time.monotonic() + limits.time_s
+        self._deadline = machine_clock.monotonic() + limits.time_s
         self._running: dict[int, tuple[Worker, Future[R]]] = {}  # by place, the oldest first
         self._waiting: set[Worker] = set()  # workers that get no trial until a running trial has ended
         self._drawn = 0
@@ -133,7 +133,7 @@ class _Loop[R]:
                     self._collect(place)
                 if self._source.in_order and (self._is_over() or (self._counted and self._is_late())):
                     break  # which of the later trials have ended is a matter of timing
-                if time.monotonic() >= self._save_at:
+                if machine_clock.monotonic() >= self._save_at:
                     self._save()
         finally:
             for _, future in self._running.values():
@@ -162,7 +162,7 @@ class _Loop[R]:
         return is_found or self._was_stopped or self._must_stop()
 
     def _is_late(self) -> bool:
-        return self._drawn > 0 and time.monotonic() >= self._deadline
+        return self._drawn > 0 and machine_clock.monotonic() >= self._deadline
 
     def _wants_trial(self) -> bool:
         trials = self._counted[Counted.ENDED] + self._counted[Counted.FOUND] + len(self._running)
@@ -200,7 +200,7 @@ class _Loop[R]:
             self._save_soon(0 if counted is Counted.FOUND else _SAVE_EVERY_S)
 
     def _save_soon(self, within_s: float = _SAVE_EVERY_S) -> None:
-        self._save_at = min(self._save_at, time.monotonic() + within_s)
+        self._save_at = min(self._save_at, machine_clock.monotonic() + within_s)
 
     def _save(self) -> None:
         self._save_at = math.inf

@@ -16,7 +16,6 @@ import signal
 import socket
 import sys
 import threading
-import time
 import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
@@ -24,6 +23,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any, Final
 
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.children import Child, Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
 from quorumquake.harness.system.slot import InSlot, Slot
@@ -158,10 +158,10 @@ class _ProcessExecutor(ThreadPoolExecutor):
         with contextlib.suppress(EOFError, OSError):
             worker.connection.settimeout(_LIMIT_S)
             worker.connection.sendall(frame(task))
-            while kill_at is None or time.monotonic() < kill_at:
+            while kill_at is None or machine_clock.monotonic() < kill_at:
                 if kill_at is None and self._must_stop():
                     worker.connection.shutdown(socket.SHUT_WR)  # the worker can still answer
-                    kill_at = time.monotonic() + self._patience_s
+                    kill_at = machine_clock.monotonic() + self._patience_s
                 if answers := worker.receive(_TICK_S):
                     return answers[0]
         return None
@@ -205,8 +205,8 @@ def _listen(connection: socket.socket, tasks: queue.SimpleQueue[bytearray], pati
             for task in frames.feed(block):
                 tasks.put(task)
     _stopping.set()
-    end = time.monotonic() + patience_s
-    while _working.is_set() and time.monotonic() < end:
+    end = machine_clock.monotonic() + patience_s
+    while _working.is_set() and machine_clock.monotonic() < end:
         os.kill(os.getpid(), signal.SIGTERM)
-        time.sleep(min(_REPEAT_S, patience_s))
+        machine_clock.sleep(min(_REPEAT_S, patience_s))
     os._exit(1)

@@ -1,6 +1,5 @@
 """A trial is a run, or programs of ``fuzz`` on a cluster. Every trial, even a failed one, returns an outcome."""
 
-import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from dataclasses import dataclass
@@ -28,6 +27,7 @@ from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.statistics.measures import harness_limit, measure, measure_lag, measure_writes
@@ -46,14 +46,14 @@ class Trial(ABC):
 
     def __call__(self) -> RunOutcome:
         """Carry out the trial. An error or an interruption becomes the outcome, and is not raised."""
-        begun = time.monotonic()
+        begun = machine_clock.monotonic()
         try:
             outcome = self.carry_out()
         except KeyboardInterrupt:
             return INTERRUPTED_OUTCOME
         except Exception as error:  # noqa: BLE001 (the other trials go on)
             return self.failed(error)
-        return msgspec.structs.replace(outcome, took_s=outcome.took_s or time.monotonic() - begun)
+        return msgspec.structs.replace(outcome, took_s=outcome.took_s or machine_clock.monotonic() - begun)
 
     @abstractmethod
     def carry_out(self) -> RunOutcome:

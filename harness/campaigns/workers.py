@@ -6,7 +6,6 @@ import math
 import secrets
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import BrokenExecutor, CancelledError, Executor, Future, wait
 from typing import Any, Final
@@ -14,6 +13,7 @@ from typing import Any, Final
 from quorumquake.harness.campaigns.processes import call_in_process, is_stopping, processes
 from quorumquake.harness.config.option_types import MOST_JOBS
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.harness.system.slot import InSlot, Slot
 from quorumquake.harness.system.tuning import usable_cores
@@ -167,7 +167,7 @@ class _DaskMachine(_DaskPool):
 
     def _check_running_task(self) -> None:
         """Pass a signal on, and raise an EnvironmentFailure if the worker has left: its task would wait for ever."""
-        if time.monotonic() < self._next_check:
+        if machine_clock.monotonic() < self._next_check:
             return
         try:
             addresses = self._client.nthreads()
@@ -177,7 +177,7 @@ class _DaskMachine(_DaskPool):
             raise EnvironmentFailure(f"the worker {self.address} has disappeared")
         if is_stopping():
             self.stop()
-        self._next_check = time.monotonic() + _CHECK_EVERY_S
+        self._next_check = machine_clock.monotonic() + _CHECK_EVERY_S
 
 
 class _Stopped(Exception):

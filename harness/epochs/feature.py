@@ -2,7 +2,6 @@
 
 import contextlib
 import math
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Final
@@ -23,6 +22,7 @@ from quorumquake.harness.epochs.upkeep import Rereads, wait_until
 from quorumquake.harness.feature import Feature, Observer, Phase
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.epoch_recorder import EpochRecorder
+from quorumquake.harness.system import machine_clock
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
@@ -55,7 +55,8 @@ class Epochs(Feature):
         self.chain = Chain(workload, sizes_of(spec, workload.weight()), spec.concurrency, self, self._rereads)
         self._announced: set[int] = set()
         self._operations = 0  # of the epochs that were judged
-        self._next_early_check = time.monotonic() + EARLY_CHECK_EVERY_S if is_planned_long(spec) else math.inf
+        first_pause_s = EARLY_CHECK_EVERY_S if is_planned_long(spec) else math.inf
+        self._next_early_check = machine_clock.monotonic() + first_pause_s
         self._slowed_ns = self._slowed_until = 0
         return True
 
@@ -86,7 +87,7 @@ class Epochs(Feature):
     def tick(self, recorded_until: int) -> None:
         """Collect the outcomes of background checks, and now and then start a check of the unfinished first epoch."""
         self._checks.poll()
-        if not self.chain.is_long and (now := time.monotonic()) >= self._next_early_check:
+        if not self.chain.is_long and (now := machine_clock.monotonic()) >= self._next_early_check:
             self._next_early_check = math.inf
             self._checks.submit(
                 EpochJob(0, is_sealed=False), partial(self._on_early_check, now, self.recorder.written[0] // 2)
@@ -98,8 +99,8 @@ class Epochs(Feature):
         if outcome.finding:
             self._announce(0, outcome.finding)
         else:
-            pause_s = max(EARLY_CHECK_EVERY_S, EARLY_CHECK_PAUSE * (time.monotonic() - begun))
-            self._next_early_check = time.monotonic() + pause_s
+            pause_s = max(EARLY_CHECK_EVERY_S, EARLY_CHECK_PAUSE * (machine_clock.monotonic() - begun))
+            self._next_early_check = machine_clock.monotonic() + pause_s
 
     def _announce(self, number: int, finding: str) -> None:
         if number in self._announced:

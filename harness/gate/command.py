@@ -2,7 +2,6 @@
 
 import itertools
 import math
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
@@ -36,6 +35,7 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, added_workloads, plan_run, spec_of, used_client
 from quorumquake.harness.run.shared_options import shared_options
 from quorumquake.harness.stored.options import with_todays_names
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -144,7 +144,7 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
         drill.open_folder()
     rounds = _rounds(planned.of_seeds, drills)
     outcomes: dict[str, RunOutcome] = {}
-    begun = time.monotonic()
+    begun = machine_clock.monotonic()
     longest_s = 0.0
     interrupted = False
     simulated = all(spec.simulated for spec in rounds[0].values())
@@ -155,14 +155,14 @@ def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -
         in_lockstep = run_lockstep(lockstep, executor, live) if lockstep else {}
         runner = GateRunner(executor, slots)
         for number, specs in enumerate(_waves(rounds, 1 if drills else len(slots))):
-            if number and time.monotonic() - begun + longest_s > planned.budget_s:
+            if number and machine_clock.monotonic() - begun + longest_s > planned.budget_s:
                 break
-            before = time.monotonic()
+            before = machine_clock.monotonic()
             outcomes |= run_round(specs, runner, planned.limits, live)
             _point_latest([outcomes[name] for name, spec in specs.items() if not spec.drill], planned.out)
             if interrupted := any(outcome.code == ExitCode.INTERRUPTED for outcome in outcomes.values()):
                 break
-            longest_s = max(longest_s, time.monotonic() - before)
+            longest_s = max(longest_s, machine_clock.monotonic() - before)
     done = sum(specs.keys() <= outcomes.keys() for specs in rounds)
     if interrupted:
         say(f"interrupted in repetition {done} of {len(rounds)}")

@@ -2,8 +2,8 @@
 
 import os
 import secrets
-import time
 from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -45,7 +45,7 @@ class StoredGate:
     """
 
     def __init__(self, out: Path, file: Path, tested: str, limits: list[str]) -> None:
-        stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
         self._out = out
         self._path = out / GATES / f"{stamp}-{secrets.token_hex(2)}{SUFFIX}"
         self._result = GateResult(str(file), ExitCode.UNKNOWN, "The gate has not ended", tested, limits)

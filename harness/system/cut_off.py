@@ -2,9 +2,10 @@
 
 import contextlib
 import math
-import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
+
+from quorumquake.harness.system import machine_clock
 
 _CURRENT: ContextVar[CutOff] = ContextVar("cut-off")
 
@@ -17,11 +18,8 @@ class CutOff:
         waited_for: what the work was doing when it last went on beyond that moment; empty if it never did.
     """
 
-    def __init__(
-        self, left_s: float = math.inf, say: Callable[[str], object] = str, now: Callable[[], float] = time.monotonic
-    ) -> None:
-        self._now = now
-        self._moment = now() + left_s
+    def __init__(self, left_s: float = math.inf, say: Callable[[str], object] = str) -> None:
+        self._moment = machine_clock.monotonic() + left_s
         self._say = say
         self.has_cut = False
         self.waited_for = ""
@@ -34,7 +32,7 @@ class CutOff:
 
     def cuts(self, proof: Callable[[], str]) -> bool:
         """Return whether the work must stop now. ``proof`` returns a clause on the finding in work, or nothing."""
-        if not self.has_cut and self._now() >= self._moment:
+        if not self.has_cut and machine_clock.monotonic() >= self._moment:
             clause = proof()
             if clause and not self.waited_for:
                 self._say(f"the time limit is over, and the search goes on because {clause}")

@@ -1,7 +1,6 @@
 """Shows the progress of many runs on standard error."""
 
 import threading
-import time
 from typing import Final, Self
 
 from rich.table import Table
@@ -10,9 +9,10 @@ from rich.text import Text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, length, printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.many_runs import STYLES
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
-from quorumquake.reports.terminal.pace import Clock, Pace
+from quorumquake.reports.terminal.pace import Pace
 from quorumquake.reports.terminal.progress import LiveDisplay
 
 _TICK_S: Final = 1.0
@@ -24,12 +24,11 @@ class LiveRuns(LiveDisplay):
     Without a terminal, it prints these numbers every 30 s. ``details`` adds a line for each run.
     """
 
-    def __init__(self, runs: int, *, details: bool = False, now: Clock = time.monotonic) -> None:
+    def __init__(self, runs: int, *, details: bool = False) -> None:
         super().__init__(stays=False)
         self._details = details
-        self._now = now
-        self._begun = now()
-        self._pace = Pace(now=now)
+        self._begun = machine_clock.monotonic()
+        self._pace = Pace()
         self._runs = runs
         self._ended: dict[str, list[str]] = {verdict: [] for verdict in STYLES}
         self._lock = threading.Lock()
@@ -73,7 +72,7 @@ class LiveRuns(LiveDisplay):
         return f"{line}: {verdict_counts(ended)}" if ended else line
 
     def _passed(self) -> str:
-        return length(int(self._now() - self._begun) * SECOND)
+        return length(int(machine_clock.monotonic() - self._begun) * SECOND)
 
     def _table(self) -> Table:
         table = Table("", "runs", "last", box=None, padding=(0, 2, 0, 0))

@@ -1,7 +1,6 @@
 """What a simulated search has found: a live table while it goes on, then a summary."""
 
 import shlex
-import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -11,12 +10,13 @@ from rich.text import Text
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.findings import add_finding_lines, add_finding_notices, add_leading_finding
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.explore.page import SearchOverview
 from quorumquake.reports.explore.simulated import SearchSummary
 from quorumquake.reports.terminal.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, some_of
-from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Clock, Pace
+from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace
 from quorumquake.reports.terminal.progress import LiveDisplay
 from quorumquake.reports.terminal.text_page import Page
 
@@ -30,13 +30,12 @@ _TEXT: Final = 1_000  # characters of an explanation
 class LiveSearch(LiveDisplay):
     """Shows the numbers on standard error: a table on a terminal, elsewhere a line every 30 s."""
 
-    def __init__(self, summary: SearchSummary, now: Clock = time.monotonic) -> None:
+    def __init__(self, summary: SearchSummary) -> None:
         super().__init__(stays=False)
         self._summary = summary
         self._earlier = summary.runs
-        self._now = now
-        self._began = now()
-        self._pace = Pace(_LIVE_EVERY_S if self._console.is_terminal else PLAIN_EVERY_S, now)
+        self._began = machine_clock.monotonic()
+        self._pace = Pace(_LIVE_EVERY_S if self._console.is_terminal else PLAIN_EVERY_S)
 
     def tick(self) -> None:
         """Show the current numbers if it is time to."""
@@ -44,7 +43,8 @@ class LiveSearch(LiveDisplay):
             self._show(f"{self._summary.headline()}; {self._speed()}")
 
     def _speed(self) -> str:
-        return f"{(self._summary.runs - self._earlier) / max(self._now() - self._began, 0.001):.1f} runs a second"
+        passed_s = max(machine_clock.monotonic() - self._began, 0.001)
+        return f"{(self._summary.runs - self._earlier) / passed_s:.1f} runs a second"
 
     def _table(self) -> Table:
         summary = self._summary

@@ -1,7 +1,6 @@
 """Shows progress on standard error: a live line for a run, or a table for many. Without a terminal it prints lines."""
 
 import sys
-import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from typing import Final, Self, TextIO
@@ -16,7 +15,8 @@ from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import EPOCH, FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, REQUESTS, STORM, Op
 from quorumquake.harness.core.text import count, escaped, length, printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Clock, Pace, is_warning
+from quorumquake.harness.system import machine_clock
+from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace, is_warning
 
 _LIVE_EVERY: Final = 0.1  # seconds between two updates of the live line
 _PLAIN_LINES: Final = 20  # after so many plain lines, one a minute is enough for the log of a long run
@@ -32,18 +32,10 @@ class LiveLine(Watcher):
     Always ``close`` it: the terminal hides its cursor until then.
     """
 
-    def __init__(
-        self,
-        time_limit_ns: int,
-        stream: TextIO | None = None,
-        now: Clock = time.monotonic,
-        *,
-        details: bool = False,
-    ) -> None:
-        """Start the line. The limit is by the clock of the run; ``now`` returns real seconds, and paces the updates."""
+    def __init__(self, time_limit_ns: int, stream: TextIO | None = None, *, details: bool = False) -> None:
+        """Start the line. The limit is by the clock of the run; the machine's clock paces the updates."""
         self.counts: dict[str, int] = dict.fromkeys((INVOKE, OK, FAIL, INFO), 0)
         self._limit = time_limit_ns
-        self._now = now
         self._time = 0
         self._faults: Counter[str] = Counter()
         self._injected = self._judged = self._lines = 0
@@ -58,7 +50,7 @@ class LiveLine(Watcher):
             self._live.start()
         self._details = details
         self._is_closed = False
-        self._pace = Pace(_LIVE_EVERY if self._live else PLAIN_EVERY_S, now)
+        self._pace = Pace(_LIVE_EVERY if self._live else PLAIN_EVERY_S)
 
     def observe(self, op: Op) -> None:
         """Count an invocation or a completion, and update the line if it is time to."""
@@ -122,7 +114,7 @@ class LiveLine(Watcher):
             self.say(what)
             return
         self._step = what
-        self._step_since = self._now()
+        self._step_since = machine_clock.monotonic()
         if self._live or self._details:
             self.refresh()
         else:
@@ -137,7 +129,7 @@ class LiveLine(Watcher):
         counts = self.counts
         text = Text(no_wrap=True, overflow="ellipsis")
         if self._step:
-            passed = int(self._now() - self._step_since)
+            passed = int(machine_clock.monotonic() - self._step_since)
             return text.append(printable(self._step, 100)).append(f"  {passed} s" if passed else " ...", style="dim")
         text.append(f"{counts[INVOKE]:,} operations", style="bold")
         is_long = bool(self._judged)  # only a run with epochs is judged in parts

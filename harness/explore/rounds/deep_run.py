@@ -1,7 +1,6 @@
 """The base of all sorts whose rounds are deep runs of a workload: their spec, their run, and their scenario."""
 
 import dataclasses
-import time
 from collections import Counter
 from pathlib import Path
 from typing import Final
@@ -37,6 +36,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.nemesis.failpoint_faults import with_points
 from quorumquake.nemesis.process_faults import ClientKill
@@ -153,8 +153,8 @@ class _Stopwatch(Watcher):
     def observe(self, op: Op) -> None:
         del op
         if self._first is None:
-            self._first = time.monotonic()
-        self.testing_s = time.monotonic() - self._first
+            self._first = machine_clock.monotonic()
+        self.testing_s = machine_clock.monotonic() - self._first
 
 
 def _may_have_findings(results: Results, history: History) -> bool:

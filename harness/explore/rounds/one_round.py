@@ -5,7 +5,6 @@ Each round has a new cluster, so no lock, fault or damaged file of one round can
 
 import shutil
 import tempfile
-import time
 import traceback
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from quorumquake.harness.explore.rounds.order import RoundOrder, failed_round, f
 from quorumquake.harness.explore.rounds.states import recorded_states
 from quorumquake.harness.explore.rounds.tally import Round
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.cut_off import CutOff
 from quorumquake.reports.terminal.console import say
 
@@ -54,7 +54,7 @@ def run_round(order: RoundOrder) -> RoundResult:
 
 
 def _carry_out(order: RoundOrder) -> RoundResult:
-    began = time.monotonic()
+    began = machine_clock.monotonic()
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
         with counting(order.changed_code) as counts:
             try:
@@ -65,7 +65,7 @@ def _carry_out(order: RoundOrder) -> RoundResult:
         folder = folder_in(scratch)
         if folder:
             _add_recorded_states(ended, folder)
-        ended.overhead_s = time.monotonic() - began - ended.testing_s
+        ended.overhead_s = machine_clock.monotonic() - began - ended.testing_s
         if not ended.findings or folder is None:
             return RoundResult(ended)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))

@@ -1,11 +1,11 @@
 """Keeps a search within a tenth above its time limit, and explains it if the search took longer."""
 
 import math
-import time
 from typing import Final
 
 from quorumquake.harness.core.text import length, listed
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.system import machine_clock
 
 _TOLERANCE: Final = 0.1  # of the limit
 _ENDING_S: Final = 25  # to undo the faults of a round that was cut off, check its history, and remove its cluster
@@ -21,14 +21,14 @@ class TimeLimit:
 
     def __init__(self, limit_s: float = math.inf) -> None:
         self._limit_s = limit_s
-        self._began = time.monotonic()
+        self._began = machine_clock.monotonic()
         self.cut_off: list[int] = []
         self.reasons: list[str] = []
 
     @property
     def left_s(self) -> float:
         """The time within which the search plans its rounds to end."""
-        return self._limit_s - (time.monotonic() - self._began)
+        return self._limit_s - (machine_clock.monotonic() - self._began)
 
     @property
     def until_cut_off_s(self) -> float:
@@ -37,7 +37,7 @@ class TimeLimit:
 
     def overrun(self) -> str:
         """Return a sentence on how long the search has taken and why, if that is more than it tolerates."""
-        taken_s = time.monotonic() - self._began
+        taken_s = machine_clock.monotonic() - self._began
         if taken_s <= (1 + _TOLERANCE) * self._limit_s:
             return ""
         taken, limit = (length(round(seconds) * SECOND) for seconds in (taken_s, self._limit_s))

@@ -2,7 +2,6 @@
 
 import contextlib
 import shutil
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -38,6 +37,7 @@ from quorumquake.harness.shrink.real.variants import (
     simpler_values,
 )
 from quorumquake.harness.stored.spec import read_description
+from quorumquake.harness.system import machine_clock
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.shrink.result import SHRUNK, ShrinkResult, TriedVariant
@@ -60,7 +60,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         EnvironmentFailure: there is no Docker engine, or no place to write.
     """
     asked = ShrinkOptions(**fields_of(SHRINK, typed))
-    deadline = time.monotonic() + _PLANNED_SHARE * asked.time_limit_s
+    deadline = machine_clock.monotonic() + _PLANNED_SHARE * asked.time_limit_s
     results = read_results(source)
     sort, anomaly = _finding_to_shrink(source, spec, results)
     length_s = _run_length_s(spec, anomaly, asked)
@@ -91,7 +91,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         {kind: suspicion[kind] for kind in kinds},
         simpler_values(options),
         repeats.run_variant,
-        lambda: deadline - time.monotonic(),
+        lambda: deadline - machine_clock.monotonic(),
         length_s,
         programs=_programs_before(source, results, history, anomaly) if STORM_RECORD.path(source).exists() else (),
     )

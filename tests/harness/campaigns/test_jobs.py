@@ -145,8 +145,8 @@ def orders(folder, number, earlier=(), **options):
     return source, [source.draw(ThisThread()).args[0] for _ in range(number)]
 
 
-def test_rounds_are_not_shortened_for_sorts_that_other_jobs_take(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.explore.rounds.time_limit.time.monotonic", lambda: 0)
+@pytest.mark.usefixtures("virtual_clock")
+def test_rounds_are_not_shortened_for_sorts_that_other_jobs_take(tmp_path):
     (alone,), (shared,) = (orders(tmp_path, 1, limit=TimeLimit(400), jobs=jobs)[1] for jobs in (1, 16))
     assert (alone.length_s, shared.length_s) == (60, 120)
 

@@ -2,7 +2,6 @@
 
 import itertools
 from types import SimpleNamespace
-from unittest import mock
 
 import msgspec
 import pytest
@@ -11,8 +10,9 @@ from msgspec.structs import replace
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.explore.rounds import deep_run, one_round, time_limit
+from quorumquake.harness.explore.rounds import deep_run
 from quorumquake.harness.explore.rounds.one_round import RoundResult, run_round
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.source import Rounds
@@ -32,20 +32,17 @@ PROOF = "a probe has failed"
 
 
 @pytest.fixture
-def search(tmp_path, monkeypatch):
-    """Search for ten minutes on a made-up clock. A round that is to end in the last two minutes drags on for five."""
+def search(tmp_path, virtual_clock):
+    """Search for ten minutes in virtual time. A round that is to end in the last two minutes drags on for five."""
 
     def search(proof=""):
-        clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
-        monkeypatch.setattr(time_limit, "time", clock)
-
         def answer(order):
-            cut_off = CutOff(order.cut_off_s, now=clock.monotonic)
-            end = clock.now + order.length_s + 20
+            cut_off = CutOff(order.cut_off_s)
+            end = virtual_clock.now_s + order.length_s + 20
             end += 300 * (end > LIMIT_S - 120)
-            while clock.now < end and not cut_off.cuts(lambda: proof):
-                clock.now += 1
-            clock.now += 15  # for the check and the removal
+            while virtual_clock.now_s < end and not cut_off.cuts(lambda: proof):
+                virtual_clock.sleep(1)
+            virtual_clock.sleep(15)  # for the check and the removal
             code = ExitCode.INTERRUPTED if cut_off.has_cut else ExitCode.VALID
             ended = Round(order.number, order.recipe, code, testing_s=order.length_s, overhead_s=35)
             return RoundResult(ended, is_cut_off=cut_off.has_cut, waited_for=cut_off.waited_for)
@@ -53,7 +50,7 @@ def search(tmp_path, monkeypatch):
         tally, limit = RoundsTally(1, None, {}, nemeses=("kill",)), TimeLimit(LIMIT_S)
         assert not carry_out(Rounds(tmp_path, tally, None, (), limit=limit), [Scripted(answer)], Limits())
         summary = summarise_search(tmp_path, tally, code_of_search(tally))
-        return replace(summary, cut_off=limit.cut_off, overrun=limit.overrun()), clock.now
+        return replace(summary, cut_off=limit.cut_off, overrun=limit.overrun()), virtual_clock.now_s
 
     return search
 
@@ -89,25 +86,35 @@ def test_only_a_failed_probe_after_the_faults_is_a_proof_in_work(is_settling, fa
     assert bool(Stalls.proof_in_work(stalls)) == bool(is_settling and failing)
 
 
-def cut_round(tmp_path, monkeypatch, polls, **options):
-    """Carry out a round on the simulation, and cut it off when the run asks for the ``polls``-th time."""
-    monkeypatch.setattr(one_round, "CutOff", lambda left_s, say: CutOff(left_s, say, itertools.count().__next__))
-    monkeypatch.setattr(deep_run, "_IN_EVERY_ROUND", {"cluster": "sim", **options})
-    recipe = Recipe("bank", 1, ("partition",), sort="guided")
-    with mock.patch("quorumquake.harness.run.run.write_report"):
-        return run_round(RoundOrder(1, recipe, 3600, {}, scratch=str(tmp_path), cut_off_s=polls))
+@pytest.fixture
+def cut_round(tmp_path, monkeypatch, virtual_clock):
+    """Carry out a round on the simulation, and cut it off after some seconds of its history."""
+    observe = deep_run._Stopwatch.observe
+
+    def keep_time(stopwatch, op):
+        virtual_clock.now_s = op.time / SECOND
+        observe(stopwatch, op)
+
+    def run(cut_off_s, **options):
+        monkeypatch.setattr(deep_run, "_IN_EVERY_ROUND", {"cluster": "sim", **options})
+        recipe = Recipe("bank", 1, ("partition",), sort="guided")
+        return run_round(RoundOrder(1, recipe, 120, {}, scratch=str(tmp_path), cut_off_s=cut_off_s))
+
+    monkeypatch.setattr(deep_run._Stopwatch, "observe", keep_time)
+    monkeypatch.setattr("quorumquake.harness.run.run.write_report", lambda *_, **__: None)
+    return run
 
 
-@pytest.mark.parametrize("polls", [0, 30])
-def test_a_sound_run_that_is_cut_off_has_no_verdict_and_leaves_nothing(tmp_path, monkeypatch, polls):
-    result = cut_round(tmp_path, monkeypatch, polls)
+@pytest.mark.parametrize("cut_off_s", [0, 1])
+def test_a_sound_run_that_is_cut_off_has_no_verdict_and_leaves_nothing(tmp_path, cut_round, cut_off_s):
+    result = cut_round(cut_off_s)
     assert (result.is_cut_off, result.ended.code, result.ended.findings) == (True, ExitCode.INTERRUPTED, [])
     assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.long
-def test_an_anomaly_before_the_cut_off_counts(tmp_path, monkeypatch):
-    result = cut_round(tmp_path, monkeypatch, 50, bug="skip-write-conflict")
+def test_an_anomaly_before_the_cut_off_counts(cut_round):
+    result = cut_round(4, bug="skip-write-conflict")
     assert (result.is_cut_off, result.ended.code, bool(result.archive)) == (True, ExitCode.ANOMALY, True)
 
 

@@ -1,7 +1,6 @@
-"""The order of the sorts in a search, their shares of its time, and its end. The rounds only pass a made-up clock."""
+"""The order of the sorts in a search, their shares of its time, and its end. The rounds only pass virtual time."""
 
 from collections import Counter
-from types import SimpleNamespace
 
 import pytest
 
@@ -28,11 +27,10 @@ THEMES = {"storm": ("drawn programs",), "backups": ("backups",), "outage": tuple
 
 
 @pytest.fixture
-def search(tmp_path, monkeypatch):
+def search(tmp_path, virtual_clock):
     def search(limit_s, change=lambda _: None, *, overhead_s=30, length_s=None, workload=None):
         """Return the tally and the seconds that the search took. ``change`` may change each valid round."""
-        clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
-        monkeypatch.setattr(time_limit, "time", clock)
+        began_s = virtual_clock.now_s
         tally = RoundsTally(1, workload, {"client": "client-go"} if workload else {}, nemeses=usual_nemeses())
         tally.themes = dict(THEMES)
         rounds = source.Rounds(tmp_path, tally, length_s, (), limit=time_limit.TimeLimit(limit_s))
@@ -40,9 +38,9 @@ def search(tmp_path, monkeypatch):
             order = task.args[0]
             ended = Round(order.number, order.recipe, ExitCode.VALID, [], order.length_s, overhead_s)
             change(ended)
-            clock.now += ended.testing_s + ended.overhead_s
+            virtual_clock.sleep(ended.testing_s + ended.overhead_s)
             rounds.record(order.number - 1, RoundResult(ended), Scripted(None))
-        return tally, clock.now
+        return tally, virtual_clock.now_s - began_s
 
     return search
 

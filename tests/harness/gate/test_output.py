@@ -125,14 +125,13 @@ def test_runs_are_listed_at_any_depth_and_once(tmp_path, capsys):
     assert capsys.readouterr().out.split() == [folder, "valid"]
 
 
-def test_progress_appears_while_no_run_ends(monkeypatch):
+def test_progress_appears_while_no_run_ends(monkeypatch, virtual_clock):
     monkeypatch.setattr(live_runs, "_TICK_S", 0.001)
-    second = 0
     lines, printed = [], threading.Event()
-    live = live_runs.LiveRuns(2, now=lambda: second)
+    live = live_runs.LiveRuns(2)
     monkeypatch.setattr(live, "_show", lambda line: line and (lines.append(line), printed.set()))
     with live:
-        second = 31
+        virtual_clock.sleep(31)
         assert printed.wait(60)
     assert lines == ["0 of 2 runs ended in 31 s"]
 

@@ -14,24 +14,17 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 
 
 @pytest.fixture
-def verdict_of(tmp_path, monkeypatch):
-    """Return the exit code of a gate whose runs are all valid. By its clock, each repetition takes hours."""
+def verdict_of(tmp_path, monkeypatch, virtual_clock):
+    """Return the exit code of a gate whose runs are all valid. Each run takes an hour of virtual time."""
 
     def carry_out(trial):
+        virtual_clock.sleep(3600)
         measures = {"p50": 0.25} | ({"recovery": 2.0} if trial.spec.nemesis else {})
         return RunOutcome(ExitCode.VALID, f"runs/bank/{trial.spec.seed}", "Valid", "", measures=measures)
-
-    class Clock:
-        now = 0
-
-        def monotonic(self):
-            self.now += 7200
-            return self.now
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(RunTrial, "carry_out", carry_out)
     monkeypatch.setattr(gate, "processes", lambda **_: ThreadPoolExecutor(1))
-    monkeypatch.setattr(gate, "time", Clock())
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
 
@@ -54,6 +47,12 @@ def stored():
 def test_without_a_budget_all_seeds_run(verdict_of):
     assert verdict_of('seeds = "1-4"') == ExitCode.VALID
     assert (len(ET.parse("junit.xml").findall("testcase")), skipped()) == (4, [])
+
+
+@pytest.mark.parametrize(("budget", "runs"), [("1s", 1), ("179m", 2), ("3h", 3), ("9h", 4)])
+def test_a_repetition_begins_only_if_it_would_end_within_the_budget(verdict_of, budget, runs):
+    verdict_of(f'seeds = "1-4"\nbudget = "{budget}"')
+    assert len(skipped()) == 4 - runs
 
 
 @pytest.mark.parametrize(("seeds", "code"), [('seeds = "1-3"', ExitCode.UNKNOWN), ("", ExitCode.VALID)])

@@ -18,17 +18,21 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.reports.terminal.progress import LiveLine
 
+pytestmark = pytest.mark.usefixtures("virtual_clock")
+
 PROGRAM = """
 import sys
 from contextlib import closing
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.terminal.progress import LiveLine
 time = 0.0
 def now():
     global time
     time += 0.06
     return time
-with closing(LiveLine(60_000_000_000, now=now, details=True)) as line:
+machine_clock.monotonic = now
+with closing(LiveLine(60_000_000_000, details=True)) as line:
     line.say("recording <here>")
     for number in range(1000):
         if number % 600 == 0:
@@ -141,7 +145,7 @@ def ops(*given: tuple[Any, str, str, Any]) -> list[Op]:
 
 
 def line_after(*given: tuple[Any, str, str, Any]) -> str:
-    line = LiveLine(10 * SECOND, io.StringIO(), now=lambda: 0.0)
+    line = LiveLine(10 * SECOND, io.StringIO())
     for op in ops(*given):
         line.observe(op)
     return line.line().plain
@@ -169,7 +173,7 @@ def test_the_line_shows_counts_and_time() -> None:
 
 
 def test_the_line_says_when_the_main_phase_goes_on_after_its_time_limit() -> None:
-    line = LiveLine(10 * SECOND, io.StringIO(), now=lambda: 0.0)
+    line = LiveLine(10 * SECOND, io.StringIO())
 
     def shown(at_s: float, process: int | str, type_: Any, f: str, **more: Any) -> str:
         line.observe(Op(0, round(at_s * SECOND), process, type_, f, **more))
@@ -194,13 +198,13 @@ def test_a_hostile_fault_name_stays_on_its_line() -> None:
     assert len(line) < 120
 
 
-def test_the_line_says_what_the_harness_does_before_the_first_operation() -> None:
-    stream, clock = io.StringIO(), [0.0]
-    line = LiveLine(10 * SECOND, stream, now=lambda: clock[0], details=True)
+def test_the_line_says_what_the_harness_does_before_the_first_operation(virtual_clock) -> None:
+    stream = io.StringIO()
+    line = LiveLine(10 * SECOND, stream, details=True)
     line.step("creating the containers of 6 nodes")
-    clock[0] = 4.0
+    virtual_clock.now_s = 4.0
     line.step("waiting for PD and 3 stores")
-    for clock[0] in (8.0, 33.0, 34.0, 34.1):
+    for virtual_clock.now_s in (8.0, 33.0, 34.0, 34.1):
         line.tick()
     assert stream.getvalue().splitlines() == [
         "creating the containers of 6 nodes ...",

@@ -1,4 +1,4 @@
-"""Without a terminal, a wait prints at most one line in 30 s. The tests pass in their clock."""
+"""Without a terminal, a wait prints at most one line in 30 s."""
 
 import io
 from itertools import pairwise
@@ -17,47 +17,49 @@ from quorumquake.reports.terminal.progress import LiveLine
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")
 
+pytestmark = pytest.mark.usefixtures("virtual_clock")
 
-def start_of_a_cluster(now):
-    line = LiveLine(SECOND, now=now)
+
+def start_of_a_cluster():
+    line = LiveLine(SECOND)
     return lambda second: line.tick() if second % 7 else line.step(f"starting node {second}")
 
 
-def load(now):
-    line = LiveLine(200 * SECOND, now=now)
+def load():
+    line = LiveLine(200 * SECOND)
     return lambda second: line.observe(Op(0, second * SECOND, 1, "invoke", "read"))
 
 
-def many_runs(now):
-    runs = LiveRuns(200, now=now)
+def many_runs():
+    runs = LiveRuns(200)
     return lambda second: runs.end(f"seed {second}", VALID)
 
 
-def search(now):
-    live = LiveSearch(SearchSummary("bank", 1, runs=1), now)
+def search():
+    live = LiveSearch(SearchSummary("bank", 1, runs=1))
     return lambda _: live.tick()
 
 
-def other_wait(now):
-    say = paced_say(now)
+def other_wait():
+    say = paced_say()
     return lambda second: say(f"{second} programs")
 
 
 @pytest.mark.parametrize("begin", [start_of_a_cluster, load, many_runs, search, other_wait])
-def test_a_wait_prints_a_line_every_30_seconds(begin, capsys):
-    second = 0
-    go_on = begin(lambda: second)
+def test_a_wait_prints_a_line_every_30_seconds(begin, capsys, virtual_clock):
+    go_on = begin()
     printed_at = []
     for second in range(200):
         go_on(second)
         printed_at += [second] * capsys.readouterr().err.count("\n")
+        virtual_clock.sleep(1)
     assert len(printed_at) == 6
     assert all(later - earlier >= 30 for earlier, later in pairwise([0, *printed_at]))
 
 
 def test_a_short_run_prints_no_progress():
     stream = io.StringIO()
-    line = LiveLine(SECOND, stream, now=lambda: 0)
+    line = LiveLine(SECOND, stream)
     line.step("starting PD")
     line.observe(Op(0, 0, 1, "invoke", "read"))
     line.close()
@@ -65,6 +67,6 @@ def test_a_short_run_prints_no_progress():
 
 
 def test_a_warning_among_the_steps_is_never_dropped(capsys):
-    for step in (LiveLine(SECOND, now=lambda: 0).step, paced_say(lambda: 0)):
+    for step in (LiveLine(SECOND).step, paced_say()):
         step("warning: kv1 gave up")
         assert capsys.readouterr().err == "warning: kv1 gave up\n"
