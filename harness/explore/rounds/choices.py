@@ -86,20 +86,31 @@ def nemeses_for(workload: str, nemeses: Sequence[str], named: Sequence[str] = ()
     return [name for name in nemeses if workload != RAW or nemesis_row(name).fits_raw or name in named]
 
 
+class OpenChoices:
+    """The options that a round of a workload may draw. Finding them takes longer than drawing from them."""
+
+    def __init__(self, workload: str, given: Mapping[str, Any], lacking: Sequence[Any]) -> None:
+        self._given = given
+        self._of_run = open_options(workload, given, lacking)
+        # The options of a workload may depend on each other, such as a total and its accounts.
+        own = {} if given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
+        self._of_workload = {name: [value for value in values if value not in lacking] for name, values in own.items()}
+        if not _may_have_engine(given):
+            self._of_workload.pop(ENGINE_MB, None)
+
+    def draw(self, stream: Stream, parent: Recipe | None) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Draw the options of a round's run, and those of its workload."""
+        options = draw_values(stream, self._of_run, parent.options if parent else {})
+        if {**options, **self._given}.get("read-from") not in ("stale", MIXED):
+            options.pop("staleness", None)
+        return options, draw_values(stream, self._of_workload, parent.workload_options if parent else {})
+
+
 def draw_options(
     stream: Stream, workload: str, given: Mapping[str, Any], lacking: Sequence[Any], parent: Recipe | None
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Draw the options of a round's run, and those of its workload."""
-    options = draw_values(stream, open_options(workload, given, lacking), parent.options if parent else {})
-    if {**options, **given}.get("read-from") not in ("stale", MIXED):
-        options.pop("staleness", None)
-    # The options of a workload may depend on each other, such as a total and its accounts.
-    of_workload = {} if given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
-    of_workload = {name: [value for value in values if value not in lacking] for name, values in of_workload.items()}
-    if not _may_have_engine(given):
-        of_workload.pop(ENGINE_MB, None)
-    workload_options = draw_values(stream, of_workload, parent.workload_options if parent else {})
-    return options, workload_options
+    """Draw the options of a single round's run, and those of its workload."""
+    return OpenChoices(workload, given, lacking).draw(stream, parent)
 
 
 def draw_seed(stream: Stream, settings: Mapping[str, Any]) -> int:

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from quorumquake.harness.core.rng import by_weight
 from quorumquake.harness.explore.rounds.choices import (
     API_VERSION,
+    OpenChoices,
     beyond_driver,
     draw_limits,
     draw_nemeses,
-    draw_options,
     nemeses_for,
     possible_workloads,
 )
@@ -61,6 +61,7 @@ def draw_guided(turn: Turn, workload: str | None) -> Recipe:
     # All candidates share this choice, because raft and churn deserve their share also when their states are common.
     raft_and_churn = stream.choice(_RAFT_AND_CHURN)
     missing_version, is_starved = guide.missing_version(chosen), guide.starves(chosen)
+    choices = OpenChoices(chosen, given, lacking)
 
     def draw_candidate() -> Recipe:
         seed = stream.below(2**32)
@@ -70,7 +71,7 @@ def draw_guided(turn: Turn, workload: str | None) -> Recipe:
                 seed = parent.seed
             else:
                 drawn = parent.nemeses
-        options, workload_options = draw_options(stream, chosen, given, lacking, parent)
+        options, workload_options = choices.draw(stream, parent)
         if missing_version and API_VERSION in options:
             options[API_VERSION] = missing_version
         recipe = Recipe(chosen, seed, drawn, options | draw_limits(stream, given, parent), workload_options)
