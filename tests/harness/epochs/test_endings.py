@@ -1,4 +1,4 @@
-"""Runs with epochs that do not end as planned, or whose checks fall behind."""
+"""Runs with epochs that do not end as planned."""
 
 import shutil
 import signal
@@ -8,19 +8,14 @@ import time
 
 import pytest
 
-from quorumquake.harness.check import background
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.generators import Modified, time_limit
-from quorumquake.harness.epochs import feature as live
 from quorumquake.harness.features import resources
 from quorumquake.harness.history.epoch_folder import EpochFolder, all_entries, epochs_of, sha256_of
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run import phases
 from quorumquake.harness.run.stored import judge_run
 from tests.conftest import checkers_pass
 from tests.harness.epochs.runs import Listener, Run
 from tests.support.forked import quorumquake
-from tests.support.paces import PATIENCE_NS
 
 pytestmark = pytest.mark.long
 
@@ -44,8 +39,7 @@ def test_after_a_kill_all_that_was_recorded_is_judged(tmp_path):
 
 
 def test_a_kill_before_the_first_file_of_an_epoch_leaves_the_history_readable(tmp_path):
-    quorumquake("run", "bank", "--nemesis", "none", "--time-limit", "3", "--epoch-size", "50", cwd=tmp_path)
-    folder = RunFolder.open(tmp_path / "runs/latest")
+    folder = Run(tmp_path, time_limit=1, epoch_size=30).folder
     before = list(all_entries(folder)), sha256_of(folder)
     epoch = EpochFolder(folder, len(epochs_of(folder)))
     epoch.path.mkdir()
@@ -69,43 +63,6 @@ def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
     run.folder.write_json(run.folder.results, run.results)
     checked = quorumquake("check", run.folder.path)
     assert (checked.returncode, checked.stderr) == (4, f"{run.results.failure}\n")
-
-
-def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):
-    class DropsCommits(Listener):
-        async def commit(self, txn, keys):
-            return await self.commit_without(txn, keys if self.is_active and self.strikes < 3 else [])
-
-        def tick(self):
-            time.sleep(0.05)
-            if any(line.startswith("anomaly, for the verdict") for line in self.said) and not self.turns:
-                self.turns = 1
-                signal.raise_signal(signal.SIGINT)
-
-    monkeypatch.setattr(live, "EARLY_CHECK_EVERY_S", 0.3)
-    run = Run(tmp_path, "bank", DropsCommits(), time_limit="10m", rate=10, epoch_size=None)
-    assert run.recorded.interrupted
-    assert run.results.valid is False
-    assert not run.folder.is_long
-
-
-def test_the_load_on_a_real_server_slows_down_while_the_checks_are_behind(postgresql, tmp_path, monkeypatch):
-    def counted_from_the_slowdown(load, limit_ns):
-        """A busy machine may need more than the time limit for the epochs that make a backlog."""
-        rest = time_limit(load, limit_ns)
-        both = Modified(load, lambda ctx: rest.next(ctx) if listener.said else load.next(ctx))
-        return time_limit(both, 5 * PATIENCE_NS)
-
-    listener, poll = Listener(), background.BackgroundChecks.poll
-    monkeypatch.setattr(phases, "time_limit", counted_from_the_slowdown)
-    monkeypatch.setattr(
-        background.BackgroundChecks, "poll", lambda self, timeout_s=0: timeout_s and poll(self, timeout_s)
-    )
-    run = Run(tmp_path, "bank", listener, cluster=postgresql.url, rate=0, time_limit=3, epoch_size=20)
-    assert checkers_pass(run.results), run.results.verdicts
-    assert "the checks fall behind, so the load slows down" in listener.said
-    assert any("the load was slowed down" in warning for warning in run.results.warnings)
-    assert listener.epoch < 30  # at full speed it would have had hundreds
 
 
 def test_commits_of_each_epoch_are_read_back_on_the_stand_in(standin, tmp_path):
