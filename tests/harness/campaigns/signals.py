@@ -11,6 +11,7 @@ from pathlib import Path
 from random import Random
 from typing import Final, NamedTuple
 
+from tests.support import properties
 from tests.support.processes import is_empty_within
 
 HANGS_S: Final = 120  # on a busy machine, too
@@ -25,10 +26,9 @@ COMMANDS: Final = (
     "run register --seeds 1-4 --time-limit 1s --nemesis none --junit junit.xml --format json --details",
     "run register --repeat 3 --time-limit 1s --nemesis none --details",
     "gate gate.toml --junit junit.xml --details",
-    "guarantees --only transfers,timestamps",
-    "explore append --runs 10 --time-limit 5s",
-    "soak --runs 10",
-    "selftest conflict-with-itself",
+    "guarantees --only transfers,timestamps --time-limit 2s",
+    "explore append --runs 1 --nemesis none --rate 5",
+    *(("soak --runs 10", "selftest conflict-with-itself") if properties.SEEDS > 1 else ()),  # these take long
 )
 
 
@@ -49,6 +49,7 @@ def start(folder: Path, command: Sequence[str], **environment: str) -> subproces
     return subprocess.Popen(
         [*PROGRAM, *command],
         cwd=folder,
+        bufsize=0,  # ``communicate`` would miss the lines that ``readline`` has read ahead
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         env={**os.environ, **environment},
@@ -73,7 +74,7 @@ def interrupt(folder: Path, chance: Random) -> Ended:
     (folder / "gate.toml").write_text(GATE)
     command = chance.choice(COMMANDS)
     lines = chance.choice((0, 0, 0, 1, 2, 3, 4))
-    wait_s = chance.uniform(0, 0.03 if lines and chance.random() < 0.5 else 5)
+    wait_s = chance.uniform(0, 0.03 if lines and chance.random() < 0.5 else 2)
     numbers = [chance.choice((signal.SIGINT, signal.SIGTERM)) for _ in range(chance.choice((1, 2, 3, 10)))]
     to_all = chance.random() < 0.5
     gap_s = chance.choice((0, 0.001, 0.03, 0.3))

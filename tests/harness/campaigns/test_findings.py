@@ -45,7 +45,7 @@ def tikv(number, message="no peer", line=10):
 
 
 def long_dump(number, message="no peer", line=10):
-    dump = "xyz"[number % 3] * 2000
+    dump = ("xyz"[number % 3] * 9 + " ") * 200 + "x"
     return tikv(number, f"{message} although the store has looked for it in all of its regions: {dump}", line)
 
 

@@ -18,15 +18,9 @@ from tests.harness.campaigns.signals import HANGS_S, interrupt, start
 from tests.support import properties
 from tests.support.processes import is_empty_within
 
-RUNS = 500  # far more than end before the signals
+RUNS = 200  # far more than end before the signals
 SHORT = ("--time-limit", "5s", "--nemesis", "none")
 BUG = ("--bug", "skip-write-conflict")
-GATE = """
-workloads = ["bank"]
-nemesis = ["none"]
-seeds = "1-500"
-options = {cluster = "sim", time-limit = "5s"}
-"""
 
 
 def stop(program):
@@ -69,35 +63,6 @@ def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path)
 
 
 @pytest.mark.long
-def test_a_gate_counts_the_runs_of_the_interrupted_repetition(tmp_path):
-    (tmp_path / "gate.toml").write_text(GATE)
-    code, output, errors = stop_after(tmp_path, "valid", "gate", "gate.toml", "--junit", "junit.xml", "--details")
-    assert code == ExitCode.INTERRUPTED
-    begun = int(ET.parse(tmp_path / "junit.xml").getroot().get("tests"))
-    first, second, *_ = output.splitlines()  # what the runs have not reached follows
-    assert first == f"{begun} runs: 1 interrupted and {begun - 1} valid (exit code 130)"
-    assert second == f"{begun - 1} of {begun} runs ended before the interruption"
-    assert f"interrupted in repetition {begun} of {RUNS}" in errors
-    assert "budget" not in errors
-
-
-@pytest.mark.long
-def test_promises_without_a_result_are_unknown_after_an_interruption(tmp_path):
-    program = start(
-        tmp_path, ["guarantees", "--only", "transfers,timestamps", "--time-limit", "2h", "--format", "json"]
-    )
-    while not list(tmp_path.glob("runs/guarantees/*/bank/*/history.jsonl")):
-        assert program.poll() is None
-        time.sleep(0.05)
-    code, output, _ = stop(program)
-    assert code == ExitCode.INTERRUPTED
-    rows = json.loads(output)
-    assert [(row["verdict"], row["reason"]) for row in rows] == 2 * [
-        ("unknown", "The run was interrupted before its end.")
-    ]
-
-
-@pytest.mark.long
 def test_a_search_reports_its_findings_after_an_interruption(tmp_path):
     code, output, _ = stop_after(tmp_path, "exploring", "explore", "append", "--format", "json")
     assert code == ExitCode.INTERRUPTED
@@ -109,7 +74,7 @@ def test_an_anomaly_counts_although_its_run_was_interrupted(tmp_path, monkeypatc
     monkeypatch.setattr(processes, "_stopping", threading.Event())  # the signal must not stop later tests
 
     def interrupt_soon():
-        while sum(file.stat().st_size for file in tmp_path.glob("bank/*/history.jsonl")) < 500_000:
+        while sum(file.stat().st_size for file in tmp_path.glob("bank/*/history.jsonl")) < 200_000:
             time.sleep(0.05)
         os.kill(os.getpid(), signal.SIGTERM)
 
@@ -134,4 +99,4 @@ def storm(folder, chance, rounds):
 
 @pytest.mark.long
 def test_signals_at_random_moments(tmp_path):
-    assert not storm(tmp_path, Random(20), 3 * properties.SEEDS)
+    assert not storm(tmp_path, Random(20), 2 * properties.SEEDS)

@@ -24,8 +24,9 @@ from quorumquake.harness.gate import command as gate
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.system import slot as slots
 from quorumquake.harness.system.memory import GB
-from quorumquake.harness.system.slot import Slot, current_slot
+from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.campaigns.trial import RunOutcome
+from tests.harness.campaigns.tasks import whereabouts
 
 DEMAND = Demand(4 * GB, 18, "198.18.0.0/24")
 LARGE = Capacity(tuple(range(16)), 100 * GB, is_local=False)
@@ -79,10 +80,7 @@ def test_each_machine_has_its_own_plan_and_one_that_cannot_be_measured_keeps_a_j
     assert shown[0]["slots"][1] == {"subnet": "198.18.1.0/24", "cores": [4, 5, 6, 7]}
 
 
-def whereabouts():
-    return current_slot(), os.sched_getaffinity(0), os.getpid()
-
-
+@pytest.mark.long
 def test_a_process_enters_its_slot_and_serves_no_other():
     allowed = os.sched_getaffinity(0)
     first, last = (Slot(2, (core,), subnet=name) for core, name in ((min(allowed), "a"), (max(allowed), "b")))

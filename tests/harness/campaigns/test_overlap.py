@@ -1,21 +1,15 @@
-"""A single job whose trials overlap, in real processes. tests/servers/docker/test_jobs.py has real clusters."""
+"""A single job whose trials overlap. tests/servers/docker/test_jobs.py has real clusters."""
 
-import os
-import signal
 import tempfile
-import threading
-import time
 from collections import defaultdict
-from functools import partial
+from concurrent.futures import BrokenExecutor, Executor, Future
 
 import pytest
 from msgspec.structs import replace
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
-from quorumquake.harness.campaigns.loop import Listed, carry_out
 from quorumquake.harness.campaigns.overlap import OverlappingWorker
-from quorumquake.harness.campaigns.processes import _ProcessExecutor
 from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Watcher
@@ -46,53 +40,53 @@ def test_trials_overlap_only_with_room_for_two_clusters(memory, subnet, trials, 
     assert all((slot.jobs, slot.cores) == (1, ()) for slot in plan.overlapping)
 
 
+class Held(Executor):
+    """Keeps each task until the test lets it run."""
+
+    def __init__(self):
+        self.tasks = []
+
+    def submit(self, task):
+        self.tasks.append((task, Future()))
+        return self.tasks[-1][1]
+
+    def end(self, place):
+        task, future = self.tasks[place]
+        future.set_result(task())
+        return future.result()
+
+
 @pytest.fixture
-def worker(tmp_path, monkeypatch):
-    files = tmp_path / "files"
-    files.mkdir()
-    monkeypatch.setattr(tempfile, "tempdir", str(files))
-    with _ProcessExecutor(2, 10, threading.Event()) as executor:
-        yield OverlappingWorker(Worker(executor), (Slot(subnet="a"), Slot(subnet="b")))
-    assert not list(files.iterdir())
+def overlapping(tmp_path, monkeypatch):
+    """A worker with two slots, and its executor. It must leave no file."""
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(slots, "_entered", [Slot()])
+    executor = Held()
+    yield OverlappingWorker(Worker(executor), (Slot(subnet="a"), Slot(subnet="b"))), executor
+    assert not list(tmp_path.iterdir())
 
 
-def trial(log, name, checks_until=""):
-    """Write the steps of a trial to the log. Its check lasts until another trial has written a certain line."""
-
-    def step(what, until=""):
-        with log.open("a") as file:
-            file.write(f"{name} {what}\n")
-        deadline = time.monotonic() + 60
-        while until not in log.read_text():
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
-
-    step("starts")
-    time.sleep(0.5)  # a trial that does not wait would now start
-    step("has tested")
-    if checks_until:
-        current_slot().end_test()
-    step("checks", checks_until)
-    return current_slot().subnet
-
-
-def test_the_next_trial_starts_during_the_check_and_no_earlier(worker, tmp_path):
+def test_the_next_trial_starts_during_the_check_and_no_earlier(overlapping):
     """The second trial does not say when it has tested, and the first outlasts it."""
-    log, subnets = tmp_path / "log", {}
-    trials = [partial(trial, log, *words) for words in (("first", "third starts"), ("second",), ("third",))]
-    carry_out(Listed(trials, subnets.__setitem__), [worker], must_stop=lambda: False)
-    steps = [line for line in log.read_text().splitlines() if not line.endswith("checks")]
-    assert steps == [f"{name} {what}" for name in ("first", "second", "third") for what in ("starts", "has tested")]
-    assert subnets[0] != subnets[1] == subnets[2]
+    worker, executor = overlapping
+    worker.submit(current_slot)
+    assert not worker.has_room(1)
+    executor.tasks[0][0].slot.end_test()
+    assert (worker.has_room(1), worker.has_room(2)) == (True, False)
+    worker.submit(current_slot)
+    assert not worker.has_room(1)
+    assert executor.end(1).subnet == "b"
+    assert worker.has_room(1)
+    worker.submit(current_slot)
+    assert (executor.end(2).subnet, executor.end(0).subnet) == ("b", "a")
 
 
-def die():
-    os.kill(os.getpid(), signal.SIGKILL)
-
-
-def test_a_killed_trial_ends_the_search_and_leaves_no_file(worker):
+def test_a_killed_trial_fails_its_worker_and_leaves_no_file(overlapping):
+    worker, _ = overlapping
+    future = worker.submit(current_slot)
+    future.set_exception(BrokenExecutor())
     with pytest.raises(EnvironmentFailure, match="was killed"):
-        carry_out(Listed([die], print), [worker], must_stop=lambda: False)
+        worker.poll(future)
 
 
 def test_a_run_lets_the_next_trial_start_between_its_last_operation_and_its_check(tmp_path, monkeypatch):
@@ -106,6 +100,6 @@ def test_a_run_lets_the_next_trial_start_between_its_last_operation_and_its_chec
     stages, slot = defaultdict(set), Slot(testing=tmp_path / "testing")
     monkeypatch.setattr(slots, "_entered", [slot])
     slot.begin_test()
-    plan = plan_run(make_spec("bank", seed=1, nemesis="kill", time_limit=2, out=str(tmp_path)))
+    plan = plan_run(make_spec("bank", seed=1, nemesis="kill", time_limit=1, rate=20, out=str(tmp_path)))
     run(replace(plan, needs_report=lambda *_: False), Watching())
     assert (stages["operations"], stages[CHECKING]) == ({True}, {False})

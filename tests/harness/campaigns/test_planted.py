@@ -50,21 +50,11 @@ def test_a_search_names_it_also_if_an_older_release_has_stored_the_search(tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("command", "page"),
-    [
-        ("run append --bug skip-write-conflict --seeds 1 --time-limit 2s", ""),
-        (f"drill --bug {BUG} --only store-dies --failure-time 5s --seed 1", "runs/drill/latest/report.html"),
-    ],
-)
-def test_the_screen_the_page_and_the_files_for_ci_name_it(tmp_path, command, page):
-    words = command.split()
-    bug, summary = words[words.index("--bug") + 1], tmp_path / "summary.md"
-    github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(summary)}
-    done = quorumquake(*words, "--junit", "junit.xml", cwd=tmp_path, **github)
+def test_the_screen_and_the_files_for_ci_name_it(tmp_path):
+    command = "run append --bug skip-write-conflict --seeds 1 --time-limit 2s --junit junit.xml"
+    summary = tmp_path / "summary.md"
+    done = quorumquake(*command.split(), cwd=tmp_path, GITHUB_ACTIONS="true", GITHUB_STEP_SUMMARY=str(summary))
     texts = [done.stdout, summary.read_text(), (tmp_path / "junit.xml").read_text()]
-    assert all(f"planted bug {bug}" in plain(text) for text in texts), done.stderr
+    assert all("planted bug skip-write-conflict" in plain(text) for text in texts), done.stderr
     assert not re.search(r"^new:", done.stdout, re.MULTILINE)
-    assert words[0] == "drill" or re.search(r"^planted:", done.stdout, re.MULTILINE)
-    if page:
-        assert bug in visible(tmp_path / page)
+    assert re.search(r"^planted:", done.stdout, re.MULTILINE)

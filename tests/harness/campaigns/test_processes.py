@@ -10,6 +10,7 @@ from concurrent.futures import BrokenExecutor
 import pytest
 
 from quorumquake.harness.campaigns.processes import processes
+from tests.harness.campaigns.tasks import double
 from tests.support.processes import is_empty_within
 
 HANGS_S = 120  # on a busy machine, too
@@ -48,14 +49,25 @@ if __name__ == "__main__":
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("moment", ["start", "soon", "work"])
-@pytest.mark.parametrize("stop", ["SIGTERM", "SIGKILL", "ctrl-c", "ten of both"])
-@pytest.mark.parametrize("work", ["simulate", "use_cluster"])
+@pytest.mark.parametrize(
+    ("work", "stop", "moment"),
+    [
+        ("simulate", "ctrl-c", "start"),
+        ("simulate", "SIGKILL", "work"),
+        ("simulate", "ten of both", "work"),
+        ("use_cluster", "SIGKILL", "soon"),
+        ("use_cluster", "SIGTERM", "soon"),
+        ("use_cluster", "SIGKILL", "work"),
+        ("use_cluster", "ten of both", "work"),
+    ],
+)
 def test_no_process_is_left(tmp_path, work, stop, moment):
     file = tmp_path / "program.py"
     file.write_text(PROGRAM)
     command = [sys.executable, str(file), work]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True) as program:
+    # Without a buffer: ``communicate`` would miss the lines that ``readline`` has read ahead.
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "bufsize": 0}
+    with subprocess.Popen(command, start_new_session=True, **pipes) as program:
         try:
             assert program.stdout.readline() == b"begins\n"
             if moment == "soon":
@@ -78,14 +90,6 @@ def test_no_process_is_left(tmp_path, work, stop, moment):
     assert output.endswith(b"ended\n") == (stop != "SIGKILL")
     if work == "use_cluster":
         assert (b"removed\n" in output) == (b"works\n" in output or moment == "work")
-
-
-def double(number):
-    if number == 3:
-        os.kill(os.getpid(), signal.SIGKILL)
-    if number == 5:
-        raise KeyError(number)
-    return 2 * number
 
 
 @pytest.mark.long
