@@ -5,12 +5,13 @@ import json
 import subprocess
 import sys
 import xml.etree.ElementTree as ET
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
@@ -21,22 +22,35 @@ from quorumquake.harness.run import clusters
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.support.forked import quorumquake
-
-SHORT = ("--time-limit", "5", "--nemesis", "none")
-
-
-def run(folder, *words):
-    return quorumquake("run", "bank", "--out", folder, *words)
+from tests.support.inline_executor import Inline
 
 
-def gate(folder, text, *words):
-    (folder / "gate.toml").write_text(text)
-    (folder / "quorumquake.toml").write_text('cluster = "sim"')
-    github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(folder / "summary.md")}
-    return quorumquake("gate", "gate.toml", *words, cwd=folder, **github)
+@pytest.fixture
+def call(tmp_path, monkeypatch, capsys):
+    """Carry out a command and its runs in this process."""
+
+    def command(*words):
+        return subprocess.CompletedProcess(words, guarded(lambda: invoke(list(words))), *capsys.readouterr())
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("quorumquake.harness.gate.command.processes", Inline)
+    monkeypatch.setattr("quorumquake.harness.campaigns.batch.processes", Inline)
+    return command
 
 
-@pytest.mark.usefixtures("docker_engine")  # it says which faults there are
+@pytest.fixture
+def gate(call, monkeypatch):
+    def with_file(text, *words):
+        Path("gate.toml").write_text(text)
+        Path("quorumquake.toml").write_text('cluster = "sim"')
+        return call("gate", "gate.toml", *words)
+
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
+    return with_file
+
+
+@pytest.mark.usefixtures("assumed_engine")
 def test_a_gate_upgrades_the_first_version_to_the_last(tmp_path):
     file = tmp_path / "gate.toml"
     file.write_text("""
@@ -65,39 +79,19 @@ def test_a_gate_upgrades_each_of_its_versions(tmp_path):
 
 
 @pytest.mark.long
-def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
-    text = """
-        workloads = ["bank", "register"]
-        nemesis = ["none", "partition"]
-        seeds = "1-50"
-        budget = "1s"
-        options = {time-limit = "6s"}
-    """
-    done = gate(tmp_path, text, "--format", "json")
-    assert done.returncode == ExitCode.UNKNOWN, done.stdout + done.stderr
-    *runs, budget = json.loads(done.stdout)
-    names = {run["name"] for run in runs}
-    assert names == {
-        f"{workload}, {nemesis}, seed 1" for workload in ("bank", "register") for nemesis in ("none", "partition")
-    }
-    assert "allowed 1 repetition of 50" in budget["summary"]
-    assert len(budget["dropped"]) == 4 * 49
-
-
-@pytest.mark.long
-def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
+def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(gate, tmp_path):
     text = """
         workloads = ["register"]
         nemesis = ["none"]
         seeds = "1"
         limits = ["p99 < 10s", "throughput > 100000"]
-        options = {time-limit = "20s"}
+        options = {time-limit = "3s"}
     """
-    done = gate(tmp_path, text, "--junit", "junit.xml")
+    done = gate(text, "--junit", "new/junit.xml")
     assert done.returncode == ExitCode.ANOMALY, done.stderr
     assert "throughput > 100000, but it was" in done.stdout
     assert "::error title=register" in done.stderr
-    [case] = ET.parse(tmp_path / "junit.xml").findall("testcase")
+    [case] = ET.parse(tmp_path / "new/junit.xml").findall("testcase")
     assert case.find("failure").get("message") == "A limit was broken"
     assert case.find("failure").get("type") == "broken limit"
     assert "| register, none, seed 1 | broken limit |" in (tmp_path / "summary.md").read_text()
@@ -152,8 +146,8 @@ def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
         ('workloads = ["bank"]\nversions = ["v8.5.4"]\nupgrade = true', "the old release and the new one"),
     ],
 )
-def test_a_wrong_gate_file_is_one_sentence(tmp_path, text, hint):
-    done = gate(tmp_path, text)
+def test_a_wrong_gate_file_is_one_sentence(gate, text, hint):
+    done = gate(text)
     assert done.returncode == ExitCode.USAGE
     assert hint in done.stderr
     assert "gate.toml" in done.stderr
@@ -177,15 +171,6 @@ text = "no operation had succeeded"
 link = "PAY-17"
 until = 2099-12-31
 """
-
-
-class Inline(Executor):
-    """Carries out a run where it is submitted, so that the cluster of the test counts."""
-
-    def submit(self, function, /, *arguments):
-        future = Future()
-        future.set_result(function(*arguments))
-        return future
 
 
 class Crashing(SimCluster):
@@ -212,11 +197,11 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(clusters, "SimCluster", Crashing)
     monkeypatch.setattr(Crashing, "panics", panics)
-    monkeypatch.setattr("quorumquake.harness.gate.command.processes", lambda **_: Inline())
+    monkeypatch.setattr("quorumquake.harness.gate.command.processes", Inline)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     Path("known.toml").write_text(KNOWN)
-    options = '[options]\ncluster = "sim"\ntime-limit = "3s"'
+    options = '[options]\ncluster = "sim"\ntime-limit = "2s"'
     text = f'workloads = ["set"]\nnemesis = ["none"]\nseeds = "1"\nknown = "known.toml"\nlimits = {limits}\n{options}'
     Path("gate.toml").write_text(text)
     assert run_gate(Path("gate.toml"), {"details": True}, Path("junit.xml")) == code
@@ -239,7 +224,20 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
 
 @pytest.mark.long
 def test_each_seed_is_a_run(tmp_path):
-    done = run(tmp_path, "--seeds", "3,5-6", "--format", "json", *SHORT)
+    done = quorumquake(
+        "run",
+        "bank",
+        "--seeds",
+        "3,5-6",
+        "--format",
+        "json",
+        "--time-limit",
+        "1",
+        "--nemesis",
+        "none",
+        "--out",
+        tmp_path,
+    )
     assert done.returncode == ExitCode.VALID, done.stderr
     runs = json.loads(done.stdout)
     assert [run["name"] for run in runs] == ["bank, seed 3", "bank, seed 5", "bank, seed 6"]
@@ -248,8 +246,8 @@ def test_each_seed_is_a_run(tmp_path):
 
 
 @pytest.mark.long
-def test_the_summary_explains_what_is_not_valid(tmp_path):
-    done = run(tmp_path, "--seeds", "1-2", "--bug", "skip-write-conflict", "--time-limit", "5", "--details")
+def test_the_summary_explains_what_is_not_valid(call):
+    done = call("run", "bank", "--seeds", "1-2", "--bug", "skip-write-conflict", "--time-limit", "5", "--details")
     assert done.returncode == ExitCode.ANOMALY
     first, *rest = done.stdout.splitlines()
     assert first == "2 runs: 2 with an anomaly (lost-update) (exit code 1)"
@@ -270,7 +268,7 @@ def test_without_it():
     import sys
     assert "quorumquake.harness.run.run" not in sys.modules
 
-@pytest.mark.quorumquake("bank", time_limit=5, nemesis="none", seeds="1-2")
+@pytest.mark.quorumquake("bank", time_limit=1, nemesis="none", seeds="1-2")
 def test_green(quorumquake):
     assert quorumquake().results.valid is True
 

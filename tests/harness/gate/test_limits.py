@@ -1,5 +1,6 @@
 """A gate's limits: their grammar, and that no latency holds because the slow operations gave up or never began."""
 
+import functools
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,7 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.statistics.measures import harness_limit, measure
 from quorumquake.reports.statistics.overview import overview
+from tests.support.inline_executor import Inline
 
 PACE = Pace(20 * SECOND, LoadRate(10), [Lane([0])])  # one client, which is due every 100 ms
 CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN}
@@ -40,7 +42,9 @@ def history_with(took_ms=10, type_=OK, error=None, *, idle_ms=0, times=1):
     return History.from_ops(ops)
 
 
-def outcome_of(history):
+@functools.cache
+def outcome_with(*odd, **changes):
+    history = history_with(*odd, **changes)
     load = load_of(history, PACE)
     timing = timing_of(history, load, PACE.limit_ns)
     measures, bases = measure(overview(history), timing, find_reads(history, load))
@@ -70,12 +74,12 @@ def outcome_of(history):
 )
 def test_a_latency_covers_all_planned_operations(prefix, limit, changes, verdict):
     limit = GateLimit.read(prefix + limit)
-    run = limited(outcome_of(history_with(**changes)), [limit])
+    run = limited(outcome_with(**changes), [limit])
     assert (judge_limit(limit, {"": [run]}).verdict, run.code) == (verdict, CODES[verdict])
 
 
 def test_a_figure_says_which_operations_it_covers():
-    outcome = outcome_of(history_with(5000, FAIL, "unavailable"))
+    outcome = outcome_with(5000, FAIL, "unavailable")
     why = judge_limit(GateLimit.read("p99 < 1m"), {"": [outcome]}).why
     assert all(words in why for words in ("at least", "198 operations", "1 gave up", "47 never began"))
     assert outcome.measures["unanswered"] == 48 / 198
@@ -84,7 +88,7 @@ def test_a_figure_says_which_operations_it_covers():
 @pytest.mark.parametrize(("changes", "verdict"), [({"idle_ms": 8000}, "unknown"), ({"took_ms": 8000}, "broken")])
 def test_a_slow_harness_never_blames_the_cluster(changes, verdict):
     limit = GateLimit.read("throughput >= 9")
-    run = limited(outcome_of(history_with(**changes)), [limit])
+    run = limited(outcome_with(**changes), [limit])
     assert (judge_limit(limit, {"": [run]}).verdict, run.code) == (verdict, CODES[verdict])
 
 
@@ -106,7 +110,8 @@ def test_a_wrong_limit_is_refused(text):
 
 
 @pytest.mark.long
-def test_a_gate_on_a_cluster_that_was_half_down_fails(tmp_path):
+def test_a_gate_on_a_cluster_that_was_half_down_fails(tmp_path, monkeypatch):
+    monkeypatch.setattr("quorumquake.harness.gate.command.processes", Inline)
     gate = 'workloads = ["bank"]\nnemesis = ["pause"]\nseeds = "1"\nlimits = ["p99 < 3s"]\n'
     (tmp_path / "gate.toml").write_text(gate + '[options]\ncluster = "sim"\ntime-limit = "30s"')
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == ExitCode.ANOMALY

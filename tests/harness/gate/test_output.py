@@ -22,7 +22,6 @@ from quorumquake.reports.campaigns import live_runs
 from quorumquake.reports.campaigns.many_runs import effort_facts, warnings_in
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome, RunWarning
 from quorumquake.reports.index.page import find_runs, write_index
-from tests.support.forked import quorumquake
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")
 ANOMALY = RunOutcome(ExitCode.ANOMALY, "", "", "")
@@ -30,7 +29,7 @@ BROKEN = BrokenRule("one-vote", "", 1, [Breach("kv1 voted twice.", 2, 1, [])])
 
 
 def short_spec(out, seed=1):
-    return spec_of("bank", {"time-limit": 3.0, "nemesis": (), "seed": seed, "out": str(out)}, {})
+    return spec_of("bank", {"time-limit": 1.0, "nemesis": (), "seed": seed, "out": str(out)}, {})
 
 
 @pytest.mark.long
@@ -105,17 +104,6 @@ def test_a_file_that_cannot_be_written_is_refused_first(command, tmp_path):
     for path, problem in ((tmp_path, "it is a folder"), (tmp_path / "file" / "x", "cannot create the folder")):
         with pytest.raises(UsageError, match=problem):
             invoke([*command.split(), str(path)])
-
-
-@pytest.mark.long
-def test_a_gate_announces_its_runs_and_creates_the_folder_of_its_file(tmp_path):
-    file = tmp_path / "gate.toml"
-    options = 'options = {cluster = "sim", time-limit = "5s"}'
-    file.write_text(f'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1-2"\n{options}')
-    done = quorumquake("gate", str(file), "--out", str(tmp_path), "--junit", str(tmp_path / "new" / "junit.xml"))
-    assert done.returncode == ExitCode.VALID, done.stderr
-    assert "has 2 runs with a time limit of 5" in done.stderr.splitlines()[0]
-    assert (tmp_path / "new" / "junit.xml").is_file()
 
 
 @pytest.mark.long

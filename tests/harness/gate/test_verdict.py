@@ -2,15 +2,15 @@
 
 import json
 import xml.etree.ElementTree as ET
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.trial import RunTrial
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.gate import command as gate
 from quorumquake.reports.campaigns.trial import RunOutcome
+from tests.support.inline_executor import Inline
 
 
 @pytest.fixture
@@ -24,12 +24,13 @@ def verdict_of(tmp_path, monkeypatch, virtual_clock):
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(RunTrial, "carry_out", carry_out)
-    monkeypatch.setattr(gate, "processes", lambda **_: ThreadPoolExecutor(1))
+    monkeypatch.setattr(gate, "processes", Inline)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
 
-    def run(lines, nemesis='["none"]'):
-        Path("gate.toml").write_text(f'workloads = ["bank"]\nnemesis = {nemesis}\n{lines}\n[options]\ncluster = "sim"')
+    def run(lines, nemesis='["none"]', workloads='["bank"]'):
+        text = f'workloads = {workloads}\nnemesis = {nemesis}\n{lines}\n[options]\ncluster = "sim"'
+        Path("gate.toml").write_text(text)
         return gate.run_gate(Path("gate.toml"), {}, Path("junit.xml"))
 
     return run
@@ -47,6 +48,26 @@ def stored():
 def test_without_a_budget_all_seeds_run(verdict_of):
     assert verdict_of('seeds = "1-4"') == ExitCode.VALID
     assert (len(ET.parse("junit.xml").findall("testcase")), skipped()) == (4, [])
+
+
+def test_a_repetition_has_all_combinations(verdict_of):
+    verdict_of('seeds = "1-5"\nbudget = "7h"', '["none", "partition"]', '["bank", "register"]')
+    assert [entry["name"] for entry in stored()["entries"]] == [
+        *(f"{workload}, {nemesis}, seed 1" for workload in ("bank", "register") for nemesis in ("none", "partition")),
+        "budget",
+    ]
+    assert len(skipped()) == 4 * 4
+
+
+def test_a_gate_announces_its_runs_and_counts_those_of_an_interrupted_repetition(verdict_of, monkeypatch, capsys):
+    outcomes = [RunOutcome(ExitCode.VALID, "", "Valid", "")] * 2 + [INTERRUPTED_OUTCOME]
+    monkeypatch.setattr(RunTrial, "carry_out", lambda _: outcomes.pop(0))
+    assert verdict_of('seeds = "1-9"') == ExitCode.INTERRUPTED
+    out, err = capsys.readouterr()
+    assert out.startswith("3 runs: 1 interrupted and 2 valid")
+    assert "has 9 runs with a time limit of" in err.splitlines()[0]
+    assert "interrupted in repetition 3 of 9" in err
+    assert (len(ET.parse("junit.xml").findall("testcase")), skipped()) == (3, [])
 
 
 @pytest.mark.parametrize(("budget", "runs"), [("1s", 1), ("179m", 2), ("3h", 3), ("9h", 4)])

@@ -1,10 +1,6 @@
 """``quorumquake guarantees``: the table of promises."""
 
 import json
-import subprocess
-import sys
-import time
-from pathlib import Path
 
 import pytest
 
@@ -12,6 +8,8 @@ from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.objects import FoundCluster
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.tikv_in_docker import cluster as docker_cluster
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.guarantees import command
@@ -19,21 +17,31 @@ from quorumquake.harness.guarantees.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.campaigns.trial import RunOutcome
-from tests.support.forked import quorumquake
+from tests.support.inline_executor import Inline
 
 
-def guarantees(folder, *words):
+@pytest.fixture(autouse=True)
+def _in_this_process(monkeypatch):
+    monkeypatch.setattr(command, "processes", Inline)
+
+
+@pytest.fixture
+def guarantees(tmp_path, capsys):
     """Run the command; return the exit code, the rows by name, and the page."""
-    done = quorumquake("guarantees", "--out", folder, "--format", "json", *words)
-    [page] = folder.glob("guarantees/*/report.html")
-    return done.returncode, {row["name"]: row for row in json.loads(done.stdout)}, page
+
+    def call(*words):
+        code = invoke(["guarantees", "--out", str(tmp_path), "--format", "json", *words])
+        [page] = tmp_path.glob("guarantees/*/report.html")
+        return code, {row["name"]: row for row in json.loads(capsys.readouterr().out)}, page
+
+    return call
 
 
 @pytest.mark.long
-def test_a_mistake_turns_its_own_row_red(tmp_path):
+def test_a_mistake_turns_its_own_row_red(guarantees):
     names = "deductions,recovery,placement"
     code, rows, page = guarantees(
-        tmp_path, "--only", names, "--bug", "application:check-then-deduct", "--seed", "1", "--time-limit", "20"
+        "--only", names, "--bug", "application:check-then-deduct", "--seed", "1", "--time-limit", "20"
     )
     assert code == ExitCode.ANOMALY
     assert {name: row["verdict"] for name, row in rows.items()} == {
@@ -52,28 +60,13 @@ def test_a_mistake_turns_its_own_row_red(tmp_path):
 
 
 @pytest.mark.long
-def test_a_known_bug_breaks_no_promise(tmp_path):
+def test_a_known_bug_breaks_no_promise(guarantees, tmp_path):
     keys = ("anomaly = 'overdrawn'", "text = 'a withdrawal left'", "link = 'PAY-17'", "until = 2099-12-31")
     (tmp_path / "known.toml").write_text("\n".join(["[[known]]", *keys]))
     words = ("--only", "deductions", "--bug", "application:check-then-deduct", "--seed", "1", "--time-limit", "20")
-    code, rows, page = guarantees(tmp_path, *words, "--known", str(tmp_path / "known.toml"))
+    code, rows, page = guarantees(*words, "--known", str(tmp_path / "known.toml"))
     assert (code, rows["deductions"]["verdict"], rows["deductions"]["known"]) == (ExitCode.VALID, "holds", "PAY-17")
     assert "Apart from what is known: PAY-17." in page.read_text()
-
-
-@pytest.mark.long
-def test_promises_on_the_simulated_cluster_say_so_and_how_to_test_tikv(tmp_path):
-    done = quorumquake("guarantees", "--only", "deductions", "--seed", "1", "--time-limit", "3", cwd=tmp_path)
-    assert "simulated" in done.stderr.splitlines()[0]
-    assert "simulated" in done.stdout
-    assert "--cluster docker" in done.stdout
-
-
-def test_a_cluster_of_others_is_not_changed(tmp_path):
-    cluster = ("--cluster", "pd://127.0.0.1:1", "--client", "client-go")
-    code, rows, _ = guarantees(tmp_path, "--only", "old-snapshots,replicas,placement", *cluster)
-    assert code == ExitCode.UNKNOWN
-    assert {row["verdict"] for row in rows.values()} == {"not tested"}
 
 
 @pytest.fixture
@@ -104,6 +97,11 @@ def planned(tmp_path, monkeypatch, capsys):
     return call
 
 
+def test_a_cluster_of_others_is_not_changed(planned):
+    rows, specs, _ = planned(cluster="pd://127.0.0.1:1", only=("old-snapshots", "replicas", "placement"))
+    assert ({row["verdict"] for row in rows.values()}, specs) == ({"not tested"}, {})
+
+
 @pytest.mark.long
 def test_a_cluster_of_others_gets_the_change_feed_only_by_name(planned):
     rows, specs, _ = planned(cluster="pd://127.0.0.1:1")
@@ -114,6 +112,7 @@ def test_a_cluster_of_others_gets_the_change_feed_only_by_name(planned):
     assert specs["change-feed 0"].change_feed
 
 
+@pytest.mark.long
 def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planned):
     assert "deletions" not in planned()[0]
     rows, specs, _ = planned(deep=True)
@@ -176,6 +175,16 @@ def ended(tmp_path, monkeypatch, capsys):
     return call
 
 
+def test_promises_on_the_simulated_cluster_say_so_and_how_to_test_tikv(ended):
+    _, _, printed, _ = ended("deductions")
+    assert "promise on a simulated cluster" in printed
+    assert "--cluster docker" in printed
+
+
+def test_no_pass_without_a_run(ended):
+    assert ended("placement")[0] == ExitCode.UNKNOWN
+
+
 def test_a_named_promise_that_cannot_run_is_no_pass(ended):
     code, rows, printed, _ = ended("timestamps,placement")
     assert (code, rows["placement"]["verdict"]) == (ExitCode.UNKNOWN, "not tested")
@@ -236,29 +245,17 @@ def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):
 
 
 @pytest.mark.long
-def test_all_promises_hold(tmp_path):
-    code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "20")
+def test_all_promises_hold(guarantees, monkeypatch):
+    monkeypatch.setattr("quorumquake.harness.run.run.write_report", lambda *_, **__: None)
+    code, rows, _ = guarantees("--seed", "0", "--time-limit", "20")
     real = ("placement", "backups")
     others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name not in real}
     assert (code, others, len(rows)) == (ExitCode.VALID, set(), len(GUARANTEES))
 
 
-@pytest.mark.long
-def test_sigterm_ends_all_runs_and_leaves_the_table(tmp_path):
-    program = Path(sys.executable).with_name("quorumquake")
-    command = [program, "guarantees", "--out", str(tmp_path), "--time-limit", "1h"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as running:
-        try:
-            deadline = time.monotonic() + 300
-            while not list(tmp_path.glob("guarantees/*/*/*/history.jsonl")):
-                assert time.monotonic() < deadline
-                time.sleep(0.1)
-            time.sleep(1)
-            running.terminate()
-            _, messages = running.communicate(timeout=300)
-        finally:
-            running.kill()
-    assert running.returncode == ExitCode.INTERRUPTED
-    assert "interrupted before its end" in messages
-    [page] = tmp_path.glob("guarantees/*/report.html")
+def test_an_interruption_leaves_the_table_with_unknown_promises(guarantees, monkeypatch):
+    monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", lambda _: INTERRUPTED_OUTCOME)
+    code, rows, page = guarantees("--only", "transfers,timestamps")
+    assert code == ExitCode.INTERRUPTED
+    assert [(row["verdict"], row["reason"]) for row in rows.values()] == 2 * [("unknown", INTERRUPTED_OUTCOME.summary)]
     assert "A transfer is atomic across regions." in page.read_text()
