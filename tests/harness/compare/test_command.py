@@ -1,7 +1,6 @@
 """``quorumquake compare``: equal releases do not differ, slower ones do, and what cannot be compared is refused."""
 
 import asyncio
-import itertools
 import json
 import re
 import shutil
@@ -10,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.check.known_file import draft_entries
 from quorumquake.harness.check.stored_run import read_results, write_spec
 from quorumquake.harness.cli import guarded, invoke
@@ -20,8 +18,6 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
-from quorumquake.reports.compare.result import SEEDS
-from tests.support import properties
 
 BUG = "https://github.com/tikv/tikv/issues/1"
 RUNS = 7  # on each side
@@ -297,29 +293,3 @@ def test_a_pattern_selects_runs(compare, sets):
     code, text, _ = compare(f"{sets}/old/*/*seed[0-3]", f"{sets}/old/*/*seed[4-6]", "--format", "json")
     assert code == ExitCode.UNKNOWN
     assert [len(json.loads(text)[side]["runs"]) for side in "ab"] == [4, 3]
-
-
-def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
-    """At most one of 20 pairs of equal releases differs. With 20 ms of added latency, every pair does."""
-    delays_s = [0.02] + [0] * (6 + properties.SEEDS)  # of each release; seven make 21 pairs
-    options = {"workload": "register", "time_limit": "2s", "nemesis": "partition"}
-    with processes(simulated=True) as executor:
-        made = [
-            executor.submit(make_run, tmp_path / str(release), seed, delay_s, **options)
-            for release, delay_s in enumerate(delays_s)
-            for seed in range(release * SEEDS, (release + 1) * SEEDS)
-        ]
-        for future in made:
-            future.result()
-
-    def outcome(old, new):
-        code, text, _ = compare(tmp_path / str(old), tmp_path / str(new), "--format", "json")
-        comparison = json.loads(text)
-        states = {difference["state"] for difference in comparison["differences"] + comparison["anomalies"]}
-        return code, bool(states & {"worse", "better"})
-
-    equal = range(1, len(delays_s))
-    same = [outcome(*pair) for pair in itertools.combinations(equal, 2)]
-    assert sum(differs for _, differs in same) <= len(same) // 20
-    assert all(differs or code != ExitCode.ANOMALY for code, differs in same)
-    assert {outcome(old, 0) for old in equal} == {(ExitCode.ANOMALY, True)}

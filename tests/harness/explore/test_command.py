@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -12,7 +13,6 @@ import pytest
 from tests.support.beds import DASK
 from tests.support.dask_cluster import dask_cluster
 from tests.support.forked import quorumquake
-from tests.support.ports import free_port
 
 EXPLORE = [sys.executable, "-m", "quorumquake", "explore", "append", "--format", "json"]
 
@@ -22,8 +22,11 @@ def explore(folder, *options):
     return done.returncode, done.stdout and json.loads(done.stdout), done.stderr
 
 
+@pytest.mark.long
 def test_a_scheduler_that_does_not_answer(tmp_path):
-    code, _, text = explore(tmp_path, "--scheduler", f"tcp://127.0.0.1:{free_port()}")
+    with socket.socket() as deaf:  # it keeps the port, and does not listen
+        deaf.bind(("127.0.0.1", 0))
+        code, _, text = explore(tmp_path, "--scheduler", f"tcp://127.0.0.1:{deaf.getsockname()[1]}")
     assert code == 4
     assert "does not answer" in text.splitlines()[-1]
     assert "Traceback" not in text
@@ -31,7 +34,7 @@ def test_a_scheduler_that_does_not_answer(tmp_path):
 
 @pytest.mark.long
 def test_ctrl_c_keeps_what_was_found(tmp_path):
-    command = [*EXPLORE, "--bug", "skip-write-conflict", "--seed", "1", "--time-limit", "5"]
+    command = [*EXPLORE, "--bug", "skip-write-conflict", "--seed", "1", "--nemesis", "none", "--rate", "10"]
     running = subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True, start_new_session=True)
     while not list(tmp_path.glob("runs/append/*/report.html")):
         assert running.poll() is None
@@ -113,12 +116,3 @@ def test_ctrl_c_ends_a_search_on_a_dask_cluster(tmp_path, scheduler):
     found = json.loads(output)
     assert found["interrupted"]
     assert found["runs"]
-
-
-@pytest.mark.long
-def test_a_plain_search_says_that_it_is_simulated_and_how_to_search_tikv(tmp_path):
-    done = quorumquake("explore", "register", "--runs", "1", "--seed", "1", cwd=tmp_path)
-    beginning = " ".join(done.stderr.splitlines()[:2])
-    for text in (beginning, done.stdout):
-        assert "simulated" in text
-        assert "explore --cluster docker" in text

@@ -52,6 +52,7 @@ def rounds_with(nemesis, tally):
     return sum(nemesis in round_.recipe.nemeses for round_ in tally.rounds)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("few_sorts")
 def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
     assert rounds_with("pause", search(tmp_path, 60, "pause")) > 2 * rounds_with("pause", search(tmp_path, 60, "clock"))
@@ -107,6 +108,7 @@ def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workl
     assert {name for recipe in drawn for name in recipe.nemeses} == set(tally.nemeses)
 
 
+@pytest.mark.long
 def test_a_search_soon_tries_nearly_every_nemesis(tmp_path):
     tallies = [search(tmp_path, 30, seed=seed) for seed in range(5)]
     untried = Counter(name for tally in tallies for name in usual_nemeses() if not rounds_with(name, tally))

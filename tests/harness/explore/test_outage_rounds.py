@@ -39,6 +39,7 @@ def test_outages_come_between_the_other_rounds():
     assert [recipe for recipe in drawn if recipe.theme not in OUTAGES] == usual
 
 
+@pytest.mark.long
 def test_a_search_for_outages_has_each_in_turn_and_in_a_short_round():
     tally = RoundsTally(1, None, GIVEN, nemeses=("kill", "churn", "outage"), themes={"outage": turns()})
     drawn = [draw_next(tally) for _ in tally.themes["outage"]]

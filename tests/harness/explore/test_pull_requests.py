@@ -82,7 +82,7 @@ def test_the_table_names_only_what_exists(component):
     for aim in component.aims:
         assert sort_of(Recipe("", 0, sort=aim.sort)).name == aim.sort
         assert set(aim.nemeses) <= set(NEMESES)
-        assert set(aim.workloads) <= set(WORKLOADS)
+        assert all(name in WORKLOADS for name in aim.workloads)
 
 
 def test_a_quarter_of_the_rounds_stays_general_and_the_components_share_the_rest(tmp_path):

@@ -1,5 +1,7 @@
 """A search draws only what its release of TiKV has."""
 
+import functools
+
 import pytest
 
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
@@ -25,6 +27,7 @@ def plan(tag, nemeses=(), **order):
     return plan_round(RoundOrder(0, Recipe("bank", 1, nemeses), 600, GIVEN | {"version": tag}, **order), "runs")
 
 
+@functools.cache
 def limits(tag, **reported):
     tally = RoundsTally(1, None, {"version": tag}, nemeses=usual_nemeses())
     drawn = [draw_next(tally, **reported).options.get("small-limits", "") for _ in range(60)]

@@ -52,7 +52,7 @@ POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
 BANK = Recipe("bank", 1, sort="guided")
 
 
-def recipes(tally, nemeses=POOL, number=400):
+def recipes(tally, nemeses=POOL, number=40):
     """The first guided rounds without raw keys."""
     drawn = (draw_of("guided", tally, turn, nemeses) for turn in range(3 * number))
     return list(islice((recipe for recipe in drawn if recipe.workload != "raw"), number))
@@ -126,7 +126,7 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
 
 @pytest.mark.long
 def test_a_round_has_few_faults_and_often_raft_with_churn():
-    drawn = [set(recipe.nemeses) for recipe in recipes(RoundsTally(1, None, {}))]
+    drawn = [set(recipe.nemeses) for recipe in recipes(RoundsTally(1, None, {}), number=400)]
     assert {len(nemeses - {"raft", "churn"}) for nemeses in drawn} == {1, 2, 3}
     assert set().union(*drawn) == set(POOL)
     assert 160 < sum({"raft", "churn"} <= nemeses for nemeses in drawn) < 240
@@ -155,7 +155,7 @@ def test_a_workload_with_its_own_timestamps_gets_no_reads_at_the_safe_one(worklo
 
 @pytest.mark.parametrize(("workload", "longest"), [("bank", 400), ("register", 1000)])
 def test_the_bank_gets_no_tick_that_starves_it(workload, longest):
-    assert max(recipe.options["tick-ms"] for recipe in recipes(RoundsTally(1, workload, {}), number=40)) == longest
+    assert max(recipe.options["tick-ms"] for recipe in recipes(RoundsTally(1, workload, {}))) == longest
 
 
 def test_an_old_release_gets_no_mode_that_it_lacks():
@@ -216,7 +216,7 @@ def test_the_summary_of_a_crash_has_its_message_and_source_line_but_no_backtrace
 
 @pytest.mark.long
 def test_a_round_without_a_verified_fault_is_unknown(tmp_path):
-    finished = run(plan_run(make_spec("bank", nemesis="none", seed=1, time_limit="5s", out=tmp_path)))
+    finished = run(plan_run(make_spec("bank", nemesis="none", seed=1, time_limit="1s", out=tmp_path)))
     assert summarise_run(RoundOrder(1, BANK, 5, {}), finished).code == ExitCode.VALID
     ended = summarise_run(RoundOrder(1, Recipe("bank", 1, ("kill",), sort="guided"), 5, {}), finished)
     assert (ended.code, ended.unverified) == (ExitCode.UNKNOWN, ["kill"])
@@ -275,6 +275,7 @@ def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
     assert (tmp_path / finding.folders[-1] / "groups").read_text() == "1"
 
 
+@pytest.mark.long
 def test_traits_that_chance_explains_are_not_listed():
     rounds = [Round(1, recipe, ExitCode.VALID) for recipe in recipes(RoundsTally(1, None, {}), number=120)]
     guesses = [shared_traits(rounds[at : at + failing], rounds[60:]) for failing in (1, 2, 3) for at in range(50)]
@@ -290,10 +291,11 @@ def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):
     assert continued == whole
 
 
-def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path):
+def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path, virtual_clock):
     tally = searched(tmp_path, [Scripted(with_bug)], {"until-found": True})
     assert [round_.code for round_ in tally.rounds].index(ExitCode.ANOMALY) == len(tally.rounds) - 1
-    assert len(searched(tmp_path, [Scripted(with_bug)], {"time-limit": 1e-12, "runs": 5}).rounds) == 1
+    slow = Scripted(lambda order: virtual_clock.sleep(100) or with_bug(order))
+    assert len(searched(tmp_path, [slow], {"time-limit": 250.0, "runs": 5}).rounds) == 3
 
 
 @pytest.mark.parametrize(("answer", "attempts", "reason"), [(without_subnet, 3, "subnet"), (killed, 1, "killed")])

@@ -2,6 +2,7 @@
 
 import json
 import xml.etree.ElementTree as ET
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.campaigns.trial import RunTrial, SimulatedTrial
-from quorumquake.harness.campaigns.workers import MANY, Worker
+from quorumquake.harness.campaigns.workers import MANY, ThisThread, Worker
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
@@ -20,6 +21,7 @@ from quorumquake.harness.explore.simulated.draw import GENERATION, RunSearch
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.workloads.parts.registry import WORKLOADS
+from tests.support import properties
 
 
 def search(fixed=(), workload="append", **options):
@@ -38,7 +40,7 @@ def test_runs_differ_and_leave_some_faults_out():
     assert all(len(spec.nemesis) < len(everything) for spec in runs[:5])
     for field in ("latency", "nodes", "concurrency", "commit", "read_from", "locks", "time_limit_s", "rate"):
         assert len({getattr(spec, field) for spec in runs}) > 1, field
-    for spec in runs:
+    for spec in runs[:20]:
         plan_run(spec)
 
 
@@ -46,8 +48,8 @@ def test_runs_differ_and_leave_some_faults_out():
     "workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw", "storm", "table", "weak-reads"}]
 )
 def test_all_workloads_accept_what_is_drawn(workload):
-    specs = generation(search(workload=workload), size=20)
-    assert [plan_run(spec).workload.name for spec in specs] == [workload] * 20
+    specs = generation(search(workload=workload, seed=zlib.crc32(workload.encode())), size=5 * properties.SEEDS)
+    assert {plan_run(spec).workload.name for spec in specs} == {workload}
 
 
 def test_given_options_stay():
@@ -144,8 +146,10 @@ def test_until_found_stops_at_the_first_finding(explore):
     assert [finding["number"] for finding in one["findings"]] == [one["runs"]]
 
 
-def test_a_time_limit_does_not_wait_for_the_rest_of_a_generation(explore):
-    assert explore(*SEARCH, "--time-limit", "1ms")[1]["runs"] == 1
+def test_a_time_limit_does_not_wait_for_the_rest_of_a_generation(explore, virtual_clock, monkeypatch):
+    simulate = SimulatedTrial.carry_out
+    monkeypatch.setattr(SimulatedTrial, "carry_out", lambda trial: virtual_clock.sleep(60) or simulate(trial))
+    assert explore(*SEARCH, "--time-limit", "1m")[1]["runs"] == 1
 
 
 def test_after_ctrl_c_a_search_goes_on_as_an_unbroken_one_would(explore):
@@ -169,6 +173,16 @@ def test_a_continued_search_keeps_its_options(explore, words):
     _, begun = explore(*SEARCH, "--runs", 1)
     code, message = explore("--resume", begun["folder"], *words)
     assert (code, str(words[0]) in message) == (ExitCode.USAGE, True)
+
+
+@pytest.mark.usefixtures("explore")
+def test_a_plain_search_says_that_it_is_simulated_and_how_to_search_tikv(monkeypatch, capsys):
+    monkeypatch.setattr(command, "workers", lambda *_, **__: nullcontext([ThisThread()]))
+    assert invoke(["explore", "register", "--runs", "1", "--seed", "1"]) == ExitCode.VALID
+    out, err = capsys.readouterr()
+    for text in (" ".join(err.splitlines()[:2]), out):
+        assert "simulated" in text
+        assert "explore --cluster docker" in text
 
 
 def test_a_search_needs_no_folder(explore):

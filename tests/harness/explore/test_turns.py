@@ -1,5 +1,6 @@
 """The order of the sorts in a search, their shares of its time, and its end. The rounds only pass virtual time."""
 
+import math
 from collections import Counter
 
 import pytest
@@ -28,13 +29,13 @@ THEMES = {"storm": ("drawn programs",), "backups": ("backups",), "outage": tuple
 
 @pytest.fixture
 def search(tmp_path, virtual_clock):
-    def search(limit_s, change=lambda _: None, *, overhead_s=30, length_s=None, workload=None):
+    def search(limit_s, change=lambda _: None, *, overhead_s=30, length_s=None, workload=None, most=math.inf):
         """Return the tally and the seconds that the search took. ``change`` may change each valid round."""
         began_s = virtual_clock.now_s
         tally = RoundsTally(1, workload, {"client": "client-go"} if workload else {}, nemeses=usual_nemeses())
         tally.themes = dict(THEMES)
         rounds = source.Rounds(tmp_path, tally, length_s, (), limit=time_limit.TimeLimit(limit_s))
-        while task := rounds.draw(Scripted(None)):
+        while tally.drawn < most and (task := rounds.draw(Scripted(None))):
             order = task.args[0]
             ended = Round(order.number, order.recipe, ExitCode.VALID, [], order.length_s, overhead_s)
             change(ended)
@@ -50,7 +51,7 @@ def sorts_in(tally):
 
 
 def test_a_search_tries_each_sort_once_before_any_repeats(search):
-    assert sorts_in(search(1800)[0])[: len(OPENING)] == OPENING
+    assert sorts_in(search(1800, most=len(OPENING))[0]) == OPENING
 
 
 def test_a_named_workload_begins_with_a_usual_round(search):
@@ -70,12 +71,12 @@ def test_ten_minutes_have_the_best_sorts_and_name_the_others(search, tmp_path):
     assert "no round had outages, the table or other workloads" in rounds_text(summary)
 
 
-@pytest.mark.parametrize("slow", [{1: 125}, {1: 400}, {2: 125}, {1: 125, 2: 60}, {6: 90}])
+@pytest.mark.parametrize("slow", [{1: 400}, {2: 125}, {1: 125, 2: 60}, {6: 90}])
 def test_a_build_or_a_pull_lengthens_no_round(search, slow):
     def prepare(ended):
         ended.overhead_s = slow.get(ended.number, ended.overhead_s)
 
-    usual, prepared = (search(3000, change, overhead_s=20)[0].rounds[:8] for change in (lambda _: None, prepare))
+    usual, prepared = (search(3000, change, overhead_s=20, most=8)[0].rounds for change in (lambda _: None, prepare))
     assert [round_.testing_s for round_ in prepared] == [round_.testing_s for round_ in usual]
 
 

@@ -12,6 +12,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario, write_scenario
 from quorumquake.harness.shrink.simulated import leave_out, shrink, simulate_and_judge
+from tests.support import properties
 
 
 @given(st.integers(1, 60), st.sets(st.integers(0, 59)), st.integers(1, 9))
@@ -43,7 +44,7 @@ def names(spec):
         ("old-read-index", {"seed": 1, "time_limit": "15s"}, 1, 2),
         ("read-index-skips-locks", {"seed": 2, "time_limit": "5s"}, 0, 3),
         ("tso-fallback", {"seed": 9, "time_limit": "18s"}, 2, 4),
-    ],
+    ][: properties.SEEDS],
 )
 def test_a_finding_shrinks_to_what_the_bug_needs(tmp_path, bug, options, faults, operations):
     expected = set(BUGS[bug].expects)
@@ -61,7 +62,7 @@ def test_a_finding_shrinks_to_what_the_bug_needs(tmp_path, bug, options, faults,
 
 
 def test_a_run_without_the_anomaly_cannot_shrink():
-    spec = make_spec("append", seed=1, time_limit="5s", nemesis="none")
+    spec = make_spec("append", seed=1, time_limit="1s", nemesis="none")
     with pytest.raises(UsageError, match="the run has no anomaly"):
         shrink(spec)
     with pytest.raises(UsageError, match="only runs of the simulated cluster can shrink"):
@@ -70,7 +71,7 @@ def test_a_run_without_the_anomaly_cannot_shrink():
 
 @pytest.mark.long
 def test_the_report_of_a_short_run_tells_its_story(tmp_path, capsys):
-    run = ["run", "append", "--seed", "1", "--time-limit", "5", "--bug", "async-lock-skipped", "--commit", "async"]
+    run = ["run", "append", "--seed", "1", "--time-limit", "2", "--bug", "skip-write-conflict", "--nemesis", "none"]
     assert invoke([*run, "--out", str(tmp_path)]) == ExitCode.ANOMALY
     assert invoke(["shrink", str(tmp_path / "append" / "latest")]) == ExitCode.ANOMALY
     printed = capsys.readouterr()

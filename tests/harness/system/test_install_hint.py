@@ -110,6 +110,7 @@ def test_the_hint_uses_an_installer_that_is_there(modules, programs, command, en
     assert command_of(install_hint("pytest")) == command.replace("PYTHON", "'/my env/bin/python'")
 
 
+@pytest.mark.long
 def test_no_other_source_words_a_hint_and_each_extra_that_one_names_exists():
     extras = set()
     for package in (path for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()):

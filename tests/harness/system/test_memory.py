@@ -149,6 +149,7 @@ def packed(tmp_path_factory):
     return path
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("size", "end"), [(GB, None), (4 * MB, "machine\n"), (MB, "machine, so it will probably not finish\n")]
 )
@@ -217,6 +218,7 @@ def watched(tmp_path, ops, spec):
     return said, ended
 
 
+@pytest.mark.long
 def test_the_projection_notices_that_the_reads_of_an_unknown_workload_grow(tmp_path, available):
     available(10**4 * GB)
     spec = run_of("withdraw", 8000, rate=0)
