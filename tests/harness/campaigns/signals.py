@@ -27,7 +27,7 @@ COMMANDS: Final = (
     "run register --repeat 3 --time-limit 1s --nemesis none --details",
     "gate gate.toml --junit junit.xml --details",
     "guarantees --only transfers,timestamps --time-limit 2s",
-    "explore append --runs 1 --nemesis none --rate 5",
+    "explore append --runs 1 --nemesis none",
     *(("soak --runs 10", "selftest conflict-with-itself") if properties.SEEDS > 1 else ()),  # these take long
 )
 

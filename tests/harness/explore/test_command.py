@@ -34,7 +34,7 @@ def test_a_scheduler_that_does_not_answer(tmp_path):
 
 @pytest.mark.long
 def test_ctrl_c_keeps_what_was_found(tmp_path):
-    command = [*EXPLORE, "--bug", "skip-write-conflict", "--seed", "1", "--nemesis", "none", "--rate", "10"]
+    command = [*EXPLORE, "--bug", "skip-write-conflict", "--seed", "1", "--nemesis", "none"]
     running = subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True, start_new_session=True)
     while not list(tmp_path.glob("runs/append/*/report.html")):
         assert running.poll() is None
