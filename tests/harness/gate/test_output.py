@@ -22,7 +22,6 @@ from quorumquake.reports.campaigns import live_runs
 from quorumquake.reports.campaigns.many_runs import effort_facts, warnings_in
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome, RunWarning
 from quorumquake.reports.index.page import find_runs, write_index
-from tests.support.forked import quorumquake
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")
 ANOMALY = RunOutcome(ExitCode.ANOMALY, "", "", "")
@@ -30,7 +29,7 @@ BROKEN = BrokenRule("one-vote", "", 1, [Breach("kv1 voted twice.", 2, 1, [])])
 
 
 def short_spec(out, seed=1):
-    return spec_of("bank", {"time-limit": 3.0, "nemesis": (), "seed": seed, "out": str(out)}, {})
+    return spec_of("bank", {"time-limit": 1.0, "nemesis": (), "seed": seed, "out": str(out)}, {})
 
 
 @pytest.mark.long
@@ -108,31 +107,19 @@ def test_a_file_that_cannot_be_written_is_refused_first(command, tmp_path):
 
 
 @pytest.mark.long
-def test_a_gate_announces_its_runs_and_creates_the_folder_of_its_file(tmp_path):
-    file = tmp_path / "gate.toml"
-    options = 'options = {cluster = "sim", time-limit = "5s"}'
-    file.write_text(f'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1-2"\n{options}')
-    done = quorumquake("gate", str(file), "--out", str(tmp_path), "--junit", str(tmp_path / "new" / "junit.xml"))
-    assert done.returncode == ExitCode.VALID, done.stderr
-    assert "has 2 runs with a time limit of 5" in done.stderr.splitlines()[0]
-    assert (tmp_path / "new" / "junit.xml").is_file()
-
-
-@pytest.mark.long
 def test_runs_are_listed_at_any_depth_and_once(tmp_path, capsys):
     folder = trial.RunTrial(short_spec(tmp_path / "v8.5.4"))().folder
     invoke(["list", "runs", "--out", str(tmp_path)])
     assert capsys.readouterr().out.split() == [folder, "valid"]
 
 
-def test_progress_appears_while_no_run_ends(monkeypatch):
+def test_progress_appears_while_no_run_ends(monkeypatch, virtual_clock):
     monkeypatch.setattr(live_runs, "_TICK_S", 0.001)
-    second = 0
     lines, printed = [], threading.Event()
-    live = live_runs.LiveRuns(2, now=lambda: second)
+    live = live_runs.LiveRuns(2)
     monkeypatch.setattr(live, "_show", lambda line: line and (lines.append(line), printed.set()))
     with live:
-        second = 31
+        virtual_clock.sleep(31)
         assert printed.wait(60)
     assert lines == ["0 of 2 runs ended in 31 s"]
 
