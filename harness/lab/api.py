@@ -10,7 +10,6 @@ import pickle
 import signal
 import socket
 import threading
-import time
 import traceback
 from collections.abc import Iterator, Mapping
 from contextlib import closing
@@ -30,6 +29,7 @@ from quorumquake.harness.records.live import Snapshot
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.children import Child, Frames, frame
 lazy from quorumquake.harness.lab.command import run_lab
 
@@ -236,5 +236,5 @@ def _end_with_caller(connection: socket.socket, desk: Desk) -> None:
     if desk.menu is None:
         os.kill(os.getpid(), signal.SIGTERM)
     while desk.menu is None:
-        time.sleep(_POLL_S)
+        machine_clock.sleep(_POLL_S)
     desk.submit(End())

@@ -6,7 +6,6 @@ It uses ``http.client``, which starts faster than httpx, and sends the token to 
 import contextlib
 import http.client
 import json
-import time
 from typing import Final
 
 import msgspec
@@ -14,6 +13,7 @@ import msgspec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError, UsageError
 from quorumquake.harness.records.lab import LOOPBACK, Address, Answer, LabOrder
 from quorumquake.harness.records.live import View
+from quorumquake.harness.system import machine_clock
 
 _POLL_S: Final = 0.1
 _VIEW_S: Final = 60.0  # an order has no limit here, because the lab bounds each wait
@@ -56,7 +56,7 @@ def wait_until_open(address: Address) -> None:
     while not ((view := view_of(address)).takes_orders and view.running):
         if view.phase == "ended":
             raise EnvironmentFailure(view.step or "the lab has ended")
-        time.sleep(_POLL_S)
+        machine_clock.sleep(_POLL_S)
 
 
 def end(address: Address) -> View:

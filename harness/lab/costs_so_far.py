@@ -1,6 +1,5 @@
 """The costs on the page of a running lab. The work depends on the open group, and not on the length of the lab."""
 
-import time
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Sequence
@@ -21,6 +20,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.costs import Group
 from quorumquake.harness.records.lab import Rate
 from quorumquake.harness.records.live import Cost
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.lab.words import live_cost, title_of
 
 _SHOWN: Final = 20  # groups that are over
@@ -72,10 +72,12 @@ class CostsSoFar:
     def costs(self) -> list[Cost]:
         """Return the latest costs. They are measured about once a second, and less often if that takes long."""
         groups = self._groups
-        if groups[self._settled :] and (time.monotonic() >= self._due or groups[-1].faults != self._last_faults()):
-            began = time.thread_time()
+        if groups[self._settled :] and (
+            machine_clock.monotonic() >= self._due or groups[-1].faults != self._last_faults()
+        ):
+            began = machine_clock.thread_time()
             self._measure()
-            self._due = time.monotonic() + max((time.thread_time() - began) / _SHARE_OF_CORE, 1.0)
+            self._due = machine_clock.monotonic() + max((machine_clock.thread_time() - began) / _SHARE_OF_CORE, 1.0)
         return [*self._of_settled, *self._of_others]
 
     def _last_faults(self) -> list[int]:

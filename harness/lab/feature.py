@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncIterator
 from typing import Final
 
@@ -21,6 +20,7 @@ from quorumquake.harness.lab.guards import Guards
 from quorumquake.harness.lab.menu import NO_OUTAGE, needs_of_lab
 from quorumquake.harness.records.lab import LAB, Note
 from quorumquake.harness.records.live import WINDOW_S, Mark, Snapshot
+from quorumquake.harness.system import machine_clock
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 
@@ -89,11 +89,11 @@ class Lab(Feature):
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
         due = 0.0
         while True:
-            if self._clerk and time.monotonic() >= due:
+            if self._clerk and machine_clock.monotonic() >= due:
                 with contextlib.suppress(EnvironmentFailure):  # the last version reports it
                     scenario = self._clerk.experiment.scenario(self.spec, self.settings.rate.changes, self._clerk.now)
                     await asyncio.to_thread(self.run.save_scenario, *scenario)
-                due = time.monotonic() + _SAVE_S
+                due = machine_clock.monotonic() + _SAVE_S
             await clock.sleep_until(clock.now() + SECOND)
 
     def observe(self, op: Op) -> None:
@@ -102,10 +102,11 @@ class Lab(Feature):
 
     def tick(self, recorded_until: int) -> None:
         if self.spec.speed and self._desk.is_open:
-            (before, due), now = self._paced, time.monotonic()
+            (before, due), now = self._paced, machine_clock.monotonic()
             due = max(due + (recorded_until - before) / SECOND / self.spec.speed, now - _SLACK_S)
             self._paced = (recorded_until, due)
-            time.sleep(max(due - now, 0))
+            if due > now:
+                machine_clock.sleep(due - now)
 
     def take_signal(self) -> bool:
         if self._clerk is None or self._has_signal:

@@ -1,7 +1,6 @@
 """The commands that give orders to a lab from another terminal. They import little, so that a fault comes at once."""
 
 import sys
-import time
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -12,6 +11,7 @@ from quorumquake.harness.lab import client
 from quorumquake.harness.lab.addresses import find_lab, running_labs
 from quorumquake.harness.records.lab import Inject, LabOrder
 from quorumquake.harness.records.live import Snapshot, View
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.terminal.console import as_json, say, show
 
 _APPEAR_S: Final = 30  # for a lab that a script has just started
@@ -39,12 +39,12 @@ def _require_agreement(question: str) -> None:
 
 def wait_until_open(port: int | None) -> ExitCode:
     """Wait until the lab takes orders. A script that has just started one must not go on with another."""
-    deadline = time.monotonic() + _APPEAR_S
+    deadline = machine_clock.monotonic() + _APPEAR_S
     while not any(lab.is_meant(port) for lab in running_labs()):
-        if time.monotonic() > deadline:
+        if machine_clock.monotonic() > deadline:
             where = f"on the port {port}" if port else "in this folder; give --port for another one"
             raise EnvironmentFailure(f"no lab has started {where}")
-        time.sleep(_POLL_S)
+        machine_clock.sleep(_POLL_S)
     client.wait_until_open(find_lab(port))
     show("The lab takes orders.")
     return ExitCode.VALID

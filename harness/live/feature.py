@@ -1,7 +1,6 @@
 """Writes a snapshot of the run several times a second, for the live page and for Prometheus."""
 
 import contextlib
-import time
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Final
@@ -23,6 +22,7 @@ from quorumquake.harness.live.snapshots import remove_snapshot, write_snapshot
 from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
+from quorumquake.harness.system import machine_clock
 from quorumquake.workloads.parts.registry import traits_of
 
 EVERY_S: Final = 0.2  # of the real clock; the run asks ten times a second
@@ -94,9 +94,10 @@ class Live(Feature):
         if self._clock:
             self._guarded(self._servers.look, self._clock.now())
         if self._is_due():
-            began = time.thread_time()
+            began = machine_clock.thread_time()
             self._guarded(self._write)
-            self._due = time.monotonic() + min(max((time.thread_time() - began) / CPU_SHARE, EVERY_S), LONGEST_PAUSE_S)
+            pause_s = (machine_clock.thread_time() - began) / CPU_SHARE
+            self._due = machine_clock.monotonic() + min(max(pause_s, EVERY_S), LONGEST_PAUSE_S)
 
     def _hurry(self) -> None:
         """Show a fault, or the figures of a whole second, at the next tick. A simulation may have too many of them."""
@@ -104,7 +105,7 @@ class Live(Feature):
             self._due = 0.0
 
     def _is_due(self) -> bool:
-        return time.monotonic() >= self._due
+        return machine_clock.monotonic() >= self._due
 
     def close(self) -> None:
         remove_snapshot(self._folder)
@@ -135,7 +136,7 @@ class Live(Feature):
         self._judge_exits(now)
         checked_until = settings.checked_until_ns
         return Snapshot(
-            written_at=time.time(),
+            written_at=machine_clock.time(),
             title=_public(spec.name or _title(spec, run.workload.name)),
             run=f"{self._folder.parent.name}/{self._folder.name}",
             now=now / SECOND,

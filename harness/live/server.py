@@ -7,7 +7,6 @@ import socket
 import sys
 import tempfile
 import threading
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, override
@@ -21,6 +20,7 @@ from quorumquake.harness.live.server_board import Board
 from quorumquake.harness.live.server_routes import Orders, Site
 from quorumquake.harness.records.lab import LOOPBACK, Address
 from quorumquake.harness.run.announcement import ANNOUNCEMENTS
+from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.terminal.console import say
 
@@ -132,7 +132,7 @@ def _serving(app: ASGIApp, listener: socket.socket) -> Iterator[None]:
 
 def _wait_for_pages(site: Site, board: Board) -> None:
     """Let open pages get the verdict, and a person at the terminal open the report. A signal only ends the wait."""
-    if time.monotonic() - site.polled_at > _OPEN_S:
+    if machine_clock.monotonic() - site.polled_at > _OPEN_S:
         return
     stop = StopRequest(patient=True)
     with stop.on_signals():
@@ -141,9 +141,9 @@ def _wait_for_pages(site: Site, board: Board) -> None:
         stays = not failure and code != ExitCode.INTERRUPTED and _was_typed()
         if stays:
             say(f"the page can open the reports for {_READING_S // 60} more minutes; Ctrl-C ends that")
-        end = time.monotonic() + (_READING_S if stays else _LAST_POLL_S)
-        while time.monotonic() < end and not stop.requested:
-            time.sleep(0.05)
+        end = machine_clock.monotonic() + (_READING_S if stays else _LAST_POLL_S)
+        while machine_clock.monotonic() < end and not stop.requested:
+            machine_clock.sleep(0.05)
 
 
 def _was_typed() -> bool:

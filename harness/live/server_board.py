@@ -4,7 +4,6 @@ import hmac
 import os
 import secrets
 import threading
-import time
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Final, Literal
@@ -17,6 +16,7 @@ from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_so
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.live import EndedRun, Snapshot, View
 from quorumquake.harness.run.announcement import BROKEN_LIMITS, CHECKING, Announcement
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.index.page import find_runs
 from quorumquake.reports.index.rows import run_row
@@ -64,13 +64,14 @@ class Board:
             earlier = self._earlier(steps)
             if has_ended:
                 return self._last_view(earlier)
+            now = machine_clock.time()
             running = {folder: snapshot for folder in steps if (snapshot := read_snapshot(folder))}
             self._had_snapshot.update(running)
             if running:
-                return View(served_at=time.time(), phase="running", running=[*running.values()], earlier=earlier)
+                return View(served_at=now, phase="running", running=[*running.values()], earlier=earlier)
             folder, step = next(iter(steps.items()), (None, self._idle_step))
             is_late = step == CHECKING or folder in self._had_snapshot or bool(self._ended and not steps)
-            return View(served_at=time.time(), phase="checking" if is_late else "starting", step=step, earlier=earlier)
+            return View(served_at=now, phase="checking" if is_late else "starting", step=step, earlier=earlier)
 
     def snapshots(self) -> list[Snapshot]:
         """Return the latest snapshot of each run in progress."""
@@ -127,7 +128,8 @@ class Board:
             result = None
         step = sentence or ("" if result else f"The command has ended with exit code {code:d}: {self._why(code)}.")
         others = [run for run in earlier if run is not result]
-        return View(served_at=time.time(), phase="ended", step=step, result=result, earlier=others, exit_code=int(code))
+        now = machine_clock.time()
+        return View(served_at=now, phase="ended", step=step, result=result, earlier=others, exit_code=int(code))
 
     def _why(self, code: ExitCode) -> str:
         """Return the verdict of the command. Exit code 1 stands for an anomaly and for a broken limit."""

@@ -8,7 +8,6 @@ import hmac
 import math
 import re
 import secrets
-import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from typing import Final, Protocol
@@ -28,6 +27,7 @@ from quorumquake.harness.live.metrics import CONTENT_TYPE, exposition
 from quorumquake.harness.live.server_board import Board
 from quorumquake.harness.records.lab import Answer, End, LabOrder, Menu
 from quorumquake.harness.records.live import View
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.live.page import CONTENT_POLICY, live_page
 
 LARGEST_BODY: Final = 1 << 16  # bytes
@@ -67,7 +67,7 @@ class Site:
     """The live page of one command. Without ``orders``, it only watches.
 
     Attributes:
-        polled_at: when a page last asked for the view, by ``time.monotonic``.
+        polled_at: when a page last asked for the view, by ``machine_clock.monotonic``.
     """
 
     def __init__(self, board: Board, orders: Orders | None) -> None:
@@ -112,7 +112,7 @@ class Site:
 
     async def _view(self, request: Request) -> Response:
         if "once" not in request.query_params:  # a script, for which the end need not wait
-            self.polled_at = time.monotonic()
+            self.polled_at = machine_clock.monotonic()
         return _json(await self._current_view())
 
     async def _current_view(self) -> View:

@@ -4,6 +4,6 @@ Call ``machine_clock.monotonic()``, and keep no reference to the function. Code 
 that loop instead, and a history has its own clock (``harness/core/time.py``).
 """
 
-from time import monotonic, sleep, thread_time
+from time import monotonic, process_time, sleep, thread_time, time
 
-__all__ = ["monotonic", "sleep", "thread_time"]
+__all__ = ["monotonic", "process_time", "sleep", "thread_time", "time"]

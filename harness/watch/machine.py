@@ -1,7 +1,6 @@
 """Measures the machine of the harness, and the servers that are its processes. This costs the servers no time."""
 
 import contextlib
-import time
 from collections.abc import Awaitable, Callable
 
 import psutil
@@ -9,6 +8,7 @@ import psutil
 from quorumquake.cluster.api.drill import SeenProcess
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.records.drill.entries import Strain
+from quorumquake.harness.system import machine_clock
 
 
 class StrainMeter:
@@ -31,7 +31,7 @@ def _read_times() -> tuple[float, float, float, float]:
     times = psutil.cpu_times()._asdict()
     total = sum(times.values()) - times.get("guest", 0) - times.get("guest_nice", 0)  # "user" and "nice" include these
     idle = times["idle"] + times.get("iowait", 0)  # a wait for the disk is idle
-    return idle, total, time.process_time(), time.monotonic()
+    return idle, total, machine_clock.process_time(), machine_clock.monotonic()
 
 
 class LocalServers:

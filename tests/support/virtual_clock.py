@@ -1,8 +1,12 @@
 """The fixture ``virtual_clock`` replaces ``harness/system/machine_clock.py``, so that a test waits for nothing."""
 
+import contextlib
+
 import pytest
 
 from quorumquake.harness.system import machine_clock
+
+START = 1_800_000_000.0  # the date, in seconds since 1970
 
 
 class VirtualClock:
@@ -18,6 +22,11 @@ class VirtualClock:
     def thread_time(self):
         return self.worked_s
 
+    process_time = thread_time
+
+    def time(self):
+        return START + self.now_s
+
     def sleep(self, seconds):
         self.now_s += seconds
 
@@ -26,9 +35,16 @@ class VirtualClock:
         self.worked_s += seconds
 
 
+@contextlib.contextmanager
+def in_force(clock):
+    """Replace the machine's clock during a block, where the fixture does not reach."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in machine_clock.__all__:
+            patch.setattr(machine_clock, name, getattr(clock, name))
+        yield clock
+
+
 @pytest.fixture
-def virtual_clock(monkeypatch):
-    clock = VirtualClock()
-    for name in machine_clock.__all__:
-        monkeypatch.setattr(machine_clock, name, getattr(clock, name))
-    return clock
+def virtual_clock():
+    with in_force(VirtualClock()) as clock:
+        yield clock
