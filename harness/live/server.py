@@ -83,10 +83,13 @@ def _announcements() -> Iterator[Path]:
 
 def _listen(host: str, port: int, option: str) -> socket.socket:
     try:
-        return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+        listener = socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
     except OSError as error:
         reason = str(error.strerror).partition(" (while")[0]
         raise EnvironmentFailure(f"cannot listen on {host}:{port}: {reason}; give another {option}") from None
+    # Connections inherit this. Without it, the body of an answer waits 40 ms for the acknowledgement of its headers.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listener
 
 
 class _Connection(H11Protocol):
