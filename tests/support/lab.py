@@ -1,4 +1,4 @@
-"""Drives a simulated lab through a desk, with orders at times of its history."""
+"""Drives a simulated lab through a desk, with orders at times of its history, and on a virtual clock."""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -16,8 +16,12 @@ from quorumquake.harness.lab.plan import lab_spec
 from quorumquake.harness.records.lab import Answer, Inject, LabOrder, Menu
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
+from tests.support.labs import QUICK_ELECTIONS
+from tests.support.virtual_clock import VirtualClock, in_force
 
 type Script = Sequence[tuple[float, LabOrder | Callable[[], object]]]
+
+SMALL = {"workload_opt": {"accounts": 40, "regions": 4, "deadline": 1}, "payments": 4, "set": QUICK_ELECTIONS}
 
 
 class EndedLab(NamedTuple):
@@ -48,20 +52,23 @@ class _User(Watcher):
                 self.answers.append(self._desk.submit(step))
 
 
-def run_lab(out: Path, script: Script, workload: str | None = None, **options: Any) -> EndedLab:
+def run_lab(
+    out: Path, script: Script, workload: str | None = None, clock: VirtualClock | None = None, **options: Any
+) -> EndedLab:
     """Run a lab in this thread, by default at full speed.
 
     Args:
         out: the folder for the run folder.
         script: orders or functions, each with its second, in the order of time. Without ``End``, the lab lasts 5 min.
         workload: the default is that of a lab.
+        clock: stands for the machine's clock, by which the lab paces itself, saves and takes snapshots.
         options: as for ``make_spec``.
     """
-    usual = {"seed": 1, "time_limit": "5m", "out": str(out)} | ({} if "cluster" in options else {"speed": 10_000})
+    usual = {"seed": 1, "time_limit": "5m", "out": str(out), "speed": 10_000}
     plan = plan_run(lab_spec(workload, read_options(usual | options, RUN | SERVERS), {}))
     desk = Desk()
     user = _User(desk, script)
-    with DESK.set(desk):
+    with DESK.set(desk), in_force(clock or VirtualClock()):
         finished = run(plan, user)
     assert desk.menu is not None
     return EndedLab(finished, [answer.result(0) for answer in user.answers], desk.menu)

@@ -13,6 +13,18 @@ from quorumquake.harness.records.lab import Address
 
 PATIENCE_S = 300  # for each condition, on a busy machine
 COMMAND = (sys.executable, "-m", "quorumquake")
+# Elections take up to 6 s instead of 20 s. Most of a lab's work is for the payments that fail meanwhile.
+QUICK_ELECTIONS = (
+    "tikv.raftstore.raft-election-timeout-ticks=3",
+    "tikv.raftstore.raft-store-max-leader-lease=2s",
+    "pd.lease=2",
+    "pd.election-interval=1s",
+)
+SMALL_LAB = (
+    *("lab", "--seed", "1", "--nodes", "3", "--rate", "4"),
+    *("--workload-opt", "accounts=40", "--workload-opt", "regions=2", "--workload-opt", "deadline=1"),
+    *(word for setting in QUICK_ELECTIONS for word in ("--set", setting)),
+)
 
 
 @pytest.fixture

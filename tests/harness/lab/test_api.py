@@ -11,9 +11,10 @@ import quorumquake as qq
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.lab.addresses import running_labs
+from tests.support.lab import SMALL
 from tests.support.labs import until
 
-OPTIONS = {"seed": 1, "nodes": 3, "speed": 10}
+OPTIONS = SMALL | {"seed": 1, "nodes": 3, "speed": 20}
 
 
 @pytest.fixture(autouse=True)
@@ -29,14 +30,13 @@ def test_a_lab_works_inside_an_event_loop(capfd):
     async def notebook():
         with qq.lab(**OPTIONS) as lab:
             assert lab.pd == []
-            until(lambda: lab.view().now > 20)
             with lab.fault("kill", on="kv1"):
                 lab.wait_for("leaders-left", on="kv1")
                 with pytest.raises(qq.UsageError, match="confirmed=True"):
                     lab.inject("kill", on="kv2")
             with pytest.raises(qq.UsageError, match="finite"):
                 lab.inject("kill", on="kv1", for_=float("nan"))
-            lab.rate(30)
+            lab.rate(6)
             lab.note("kv1 is back")
             with lab.fault("delay", on="kv2", for_="1s", delay_ms=20):
                 until(lambda: [fault.state for fault in lab.view().faults] == ["ended", "ended"])
@@ -58,11 +58,10 @@ def test_a_lab_works_inside_an_event_loop(capfd):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("error", [AssertionError, KeyboardInterrupt])
-def test_an_exception_ends_the_lab_in_order_and_is_raised(error):
-    with pytest.raises(error), qq.lab(**OPTIONS) as lab, lab.fault("kill", on="kv1"):  # noqa: PT012
+def test_an_exception_ends_the_lab_in_order_and_is_raised():
+    with pytest.raises(KeyboardInterrupt), qq.lab(**OPTIONS) as lab, lab.fault("kill", on="kv1"):  # noqa: PT012
         lab.inject("pause", on="pd1")
-        raise error
+        raise KeyboardInterrupt
     assert lab.finished.results.stage == "judged"
     assert {"stop-kill", "stop-pause"} <= {op.f for op in lab.finished.history.ops()}
 

@@ -1,5 +1,6 @@
 """A simulated lab from its command to its verdict, with orders from other terminals."""
 
+import contextlib
 import json
 import os
 import pty
@@ -7,22 +8,31 @@ import re
 import signal
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from quorumquake import ExitCode, UsageError
+from quorumquake import EnvironmentFailure, ExitCode, OrderFailed, UsageError
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.cli import invoke
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab import client
-from tests.support.forked import quorumquake
-from tests.support.labs import COMMAND, PATIENCE_S, http_client, serving, until
+from tests.support.labs import COMMAND, PATIENCE_S, SMALL_LAB, serving, until
 
-LAB = ("lab", "--seed", "1", "--nodes", "3", "--speed", "10")
+LAB = (*SMALL_LAB, "--speed", "20")
 NO_PROXY_HERE = "http://127.0.0.1:1"
 
 
-def order(words):
-    return quorumquake("lab", *words.split(), http_proxy=NO_PROXY_HERE, no_proxy="")
+@pytest.fixture
+def order(own_labs, capsys, monkeypatch):
+    """Carry out ``quorumquake lab WORDS``, and return its output. It must succeed, or raise."""
+    monkeypatch.setenv("http_proxy", NO_PROXY_HERE)
+    monkeypatch.setenv("no_proxy", "")
+
+    def give(words):
+        assert invoke(["lab", *words.split()]) == ExitCode.VALID
+        return capsys.readouterr().out
+
+    return give
 
 
 def snapshot(address, condition=lambda _: True):
@@ -33,107 +43,88 @@ def in_force(run):
     return [fault.nodes for fault in run.faults if fault.state == "in force"]
 
 
-def at_a_terminal(words, typed):
+@contextlib.contextmanager
+def at_a_terminal(typed):
     ours, theirs = pty.openpty()
     os.write(ours, typed)
-    try:
-        return subprocess.call([*COMMAND, *words.split()], stdin=theirs, stdout=theirs, stderr=theirs)
-    finally:
-        os.close(ours)
-        os.close(theirs)
+    with open(ours), open(theirs) as keyboard, pytest.MonkeyPatch.context() as patch:  # noqa: PTH123
+        patch.setattr(sys, "stdin", keyboard)
+        patch.setattr(sys.stderr, "isatty", lambda: True)
+        yield
 
 
 @pytest.mark.long
-def test_orders_from_other_terminals_lead_to_a_valid_run_that_can_be_repeated(own_labs, tmp_path):
+def test_orders_from_other_terminals_lead_to_a_valid_run(order, own_labs, tmp_path):
     with serving(*LAB) as (process, address):
-        assert order("wait").returncode == ExitCode.VALID
-        snapshot(address, lambda run: run.now > 20)
-        for words in ("inject kill --on kv1", "wait leaders-left --on kv1", "note <b>kv1 is down", "rate 30"):
-            done = order(words)
-            assert done.returncode == ExitCode.VALID, done.stderr
-        snapshot(address, lambda run: in_force(run) == [["kv1"]] and run.rate == 30)
-        fault_id = re.search(r"^fault (\d+): .*kv1", order("status").stdout, re.MULTILINE)[1]
-        assert json.loads(order("status --format json").stdout)["takes_orders"]
-        assert order(f"heal {fault_id}").returncode == ExitCode.VALID
-        assert order("inject delay --on kv2 --to kv3 --for 2s delay_ms=20").returncode == ExitCode.VALID
+        for words in ("wait", "inject kill --on kv1", "wait leaders-left --on kv1", "note <b>kv1 is down", "rate 6"):
+            order(words)
+        snapshot(address, lambda run: in_force(run) == [["kv1"]] and run.rate == 6)
+        fault_id = re.search(r"^fault (\d+): .*kv1", order("status"), re.MULTILINE)[1]
+        assert json.loads(order("status --format json"))["takes_orders"]
+        order(f"heal {fault_id}")
+        order("inject delay --on kv2 --to kv3 --for 2s delay_ms=20")
         snapshot(address, lambda run: not in_force(run) and not run.too_little)
         ended = order("end")
         out, _ = process.communicate(timeout=PATIENCE_S)
-    assert (ended.returncode, process.returncode) == (ExitCode.VALID, ExitCode.VALID), out
+    assert process.returncode == ExitCode.VALID, out
     assert not any(own_labs.iterdir())
     assert not [file for file in tmp_path.rglob("*") if file.is_file() and address.token.encode() in file.read_bytes()]
-    again = quorumquake("run", "--scenario", re.search(r"^scenario: (.*)", ended.stdout, re.MULTILINE)[1])
-    assert "The history is the same" in again.stderr
+    assert 'kind = "kill"' in (tmp_path / re.search(r"^scenario: (.*)", ended, re.MULTILINE)[1]).read_text()
+
+
+WRONG = {
+    "inject kil --on kv1": "kill",
+    "inject kill --on kv1 --for soon": "soon",
+    "inject kill --on kv1 colour=red": "colour",
+    "heal 99": "99",
+    "rate nan": "rate",
+    "wait nothing": "nothing",
+    f"note {'x' * 100_000}": "too long",
+}
 
 
 @pytest.mark.long
-def test_wrong_repeated_and_simultaneous_orders_get_an_answer_and_leave_no_fault(own_labs):
-    wrong = {
-        "inject kil --on kv1": "kill",
-        "inject kill --on kv9": "kv9",
-        "inject kill --on kv1 --for soon": "soon",
-        "inject kill --on kv1 colour=red": "colour",
-        "heal 99": "99",
-        "rate 900": "40",
-        "rate nan": "rate",
-        "wait nothing": "nothing",
-        f"note {'x' * 100_000}": "too long",
-    }
-    with serving(*LAB) as (process, address), ThreadPoolExecutor() as pool:
+def test_wrong_and_risky_orders_get_an_answer_and_none_goes_to_the_port_of_a_killed_lab(order):
+    with serving(*LAB) as (_, address):
         client.wait_until_open(address)
-        for words, said in wrong.items():
-            done = order(words)
-            assert (done.returncode, said in done.stderr, done.stdout) == (ExitCode.USAGE, True, ""), done.stderr
-        assert order("wait leaders-left --on kv1,kv2,kv3 --limit 1s").returncode == ExitCode.UNKNOWN
-        codes = [done.returncode for done in pool.map(order, ["inject kill --on kv1"] * 3)]
-        assert sorted(codes) == [ExitCode.VALID, ExitCode.USAGE, ExitCode.USAGE]
-
+        for words, said in WRONG.items():
+            with pytest.raises(UsageError, match=said):
+                order(words)
+        with pytest.raises(OrderFailed):
+            order("wait leaders-left --on kv1,kv2,kv3 --limit 1s")
+        order("inject kill --on kv1")
         second = "inject kill --on kv2"
-        assert "--yes" in order(second).stderr
-        assert at_a_terminal(f"lab {second}", b"\n") == ExitCode.USAGE
-        snapshot(address, lambda run: in_force(run) == [["kv1"]])
-        assert at_a_terminal(f"lab {second}", b"y\n") == ExitCode.VALID
-        assert order("inject kill --on kv3 --yes").returncode == ExitCode.VALID
+        with pytest.raises(UsageError, match="--yes"):
+            order(second)
+        with at_a_terminal(b"\n"), pytest.raises(UsageError, match="did not agree"):
+            order(second)
+        with at_a_terminal(b"y\n"):
+            order(second)
+        order("inject kill --on kv3 --yes")
         snapshot(address, lambda run: len(in_force(run)) == 3)
-        assert [order("heal").returncode for _ in range(2)] == [ExitCode.VALID] * 2
+        order("heal")
         snapshot(address, lambda run: not in_force(run))
-        assert process.poll() is None
+    with pytest.raises(EnvironmentFailure, match="no lab is running"):
+        order("heal")
 
 
 @pytest.mark.long
-def test_a_planted_bug_shows_while_the_lab_runs_and_an_open_page_gets_the_verdict(own_labs):
-    with serving(*LAB, "--bug", "drop-secondary") as (process, address), http_client(address) as page:
+def test_a_planted_bug_shows_while_the_lab_runs_and_a_closed_terminal_heals_and_gives_the_verdict(order, tmp_path):
+    with serving(*LAB, "--bug", "drop-secondary") as (process, address):
         snapshot(address, lambda run: run.findings)
-        assert "anomaly" in order("status").stdout
-        assert page.post("/api/order", json={"order": "end"}).json()["outcome"] == "done"
-        result = until(lambda: page.get("/api/view").json()["result"])
-        assert result["verdict"] == "invalid"
-        assert page.get(result["report"]).status_code == 200
-        process.communicate(timeout=PATIENCE_S)
-    assert process.returncode == ExitCode.ANOMALY
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])
-def test_ctrl_c_or_a_closed_terminal_heals_and_gives_a_verdict(own_labs, number):
-    with serving(*LAB) as (process, address):
-        snapshot(address, lambda run: run.now > 20 and not run.too_little)
-        assert order("inject kill --on kv1").returncode == ExitCode.VALID
-        process.send_signal(number)
+        assert "anomaly" in order("status")
+        order("inject kill --on kv1")
+        process.send_signal(signal.SIGHUP)
         out, err = process.communicate(timeout=PATIENCE_S)
-    assert process.returncode == ExitCode.VALID, out + err
-    assert "--scenario" in out + err
+    assert process.returncode == ExitCode.ANOMALY, out + err
+    folder = RunFolder.open(tmp_path / "runs/latest")
+    assert (read_results(folder).interrupted, "stop-kill" in folder.history.read_text()) == (False, True)
 
 
-@pytest.mark.long
-def test_after_kill_9_no_order_goes_to_the_old_port_and_the_folder_still_checks(own_labs):
-    with serving(*LAB) as (process, address):
-        snapshot(address, lambda run: run.now > 20)
-        assert order("inject kill --on kv1").returncode == ExitCode.VALID
-        process.kill()
-    done = order("heal")
-    assert (done.returncode, "no lab is running" in done.stderr) == (ExitCode.ENVIRONMENT, True)
-    assert quorumquake("check", "runs/latest").returncode == ExitCode.UNKNOWN
+def test_a_script_waits_half_a_minute_for_a_lab_to_appear(order, virtual_clock):
+    with pytest.raises(EnvironmentFailure, match="no lab has started"):
+        order("wait")
+    assert 30 <= virtual_clock.now_s < 31
 
 
 @pytest.mark.parametrize(

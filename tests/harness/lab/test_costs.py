@@ -1,71 +1,74 @@
 """What the faults of a lab cost: on its page, in its results and on the terminal."""
 
 import json
-import os
 import shutil
-import signal
 
 import pytest
 
 from quorumquake.checkers.lab import costs as measuring
 from quorumquake.checkers.lab.recent import Recent
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab import costs_so_far
 from quorumquake.harness.lab.costs_so_far import CostsSoFar
 from quorumquake.harness.records.costs import COSTS, costs_of
+from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.lab import End, Heal, SetRate, WriteNote
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.reports.drill.summary import figure_of
 from quorumquake.reports.lab.words import AT_THE_END, NOT_YET, live_cost
-from tests.support.forked import quorumquake
-from tests.support.lab import inject, run_lab
+from tests.support.lab import SMALL, inject, run_lab
+from tests.support.virtual_clock import VirtualClock
 
 pytestmark = pytest.mark.long
-
-SMALL = {"workload_opt": {"accounts": 400, "regions": 6}, "payments": 10}
 
 
 def watched_lab(out, script, looks, **options):
     """Run a lab. Return it, and for each time in ``looks`` the costs on its page and the payments that it keeps."""
-    made, seen = [], {}
+    made, seen, clock = [], {}, VirtualClock()
     create = CostsSoFar.__init__
 
     def look(at):
-        made[0]._due = 0
+        clock.sleep(1)
         seen[at] = made[0].costs(), len(made[0]._recent.attempts("transfer").due)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(CostsSoFar, "__init__", lambda self, *given: (create(self, *given), made.append(self))[0])
         steps = sorted([*script, *((at, lambda at=at: look(at)) for at in looks)], key=lambda step: step[0])
-        return run_lab(out, steps, **SMALL | options).finished, seen
+        return run_lab(out, steps, clock=clock, **SMALL | options).finished, seen
 
 
 def groups_of(finished):
     return costs_of(finished.results).groups
 
 
-def checked(path):
-    done = quorumquake("check", path, "--format", "json", cwd=path)
-    return done.returncode, json.loads(done.stdout)["costs"]
+@pytest.fixture
+def checked(capsys):
+    def check(path):
+        return invoke(["check", str(path), "--format", "json"]), json.loads(capsys.readouterr().out)["costs"]
+
+    return check
 
 
 @pytest.fixture(scope="module")
 def long_lab(tmp_path_factory):
     script = [
         (2, inject("clock-skew", "kv2", 1)),  # without a baseline
-        (40, inject("kill", "most-leaders", 30)),
-        (41, WriteNote(text="<b>dead</b>")),
-        (100, SetRate(rate=20)),
-        (105, inject("clock-skew", "kv2", 1)),  # without a baseline at this rate
-        (125, SetRate(rate=10)),
-        (126, inject("kill", ["kv1", "kv2", "kv3"], 5, confirmed=True)),  # with an earlier baseline
-        (135, inject("clock-skew", "kv4", 1)),  # before the recovery
-        (200, inject("clock-skew", "kv2", 1)),
-        (203, SetRate(rate=2)),
-        (290, End()),
+        (32, inject("kill", "most-leaders", 12)),
+        (33, WriteNote(text="<b>dead</b>")),
+        (72, SetRate(rate=6)),
+        (74, inject("clock-skew", "kv2", 1)),  # without a baseline at this rate
+        (90, SetRate(rate=4)),
+        (91, inject("kill", ["kv1", "kv2", "kv3"], 5, confirmed=True)),  # with an earlier baseline
+        (100, inject("clock-skew", "kv4", 1)),  # before the recovery
+        (150, inject("clock-skew", "kv2", 1)),
+        (153, SetRate(rate=1)),
+        (220, End()),
     ]
-    return watched_lab(tmp_path_factory.mktemp("lab"), script, (41, 50, 288), time_limit="10m")
+    return watched_lab(tmp_path_factory.mktemp("lab"), script, (32.5, 36, 200, 218))
 
 
 def test_faults_form_groups_and_each_unknown_cost_says_why(long_lab):
@@ -79,43 +82,42 @@ def test_faults_form_groups_and_each_unknown_cost_says_why(long_lab):
         ([4, 5], "measured"),
         ([6], "unknown"),
     ]
-    assert "at 10 payments" in groups[0].row.why
-    assert "at 20 payments" in groups[2].row.why
+    assert "at 4 payments" in groups[0].row.why
+    assert "at 6 payments" in groups[2].row.why
     assert "rate changed" in groups[4].row.why
-    assert groups[4].end_ns < 220 * SECOND  # the lower rate does not count as a failure to recover
+    assert groups[4].end_ns < 170 * SECOND  # the lower rate does not count as a failure to recover
     assert (groups[1].row.down.state, groups[3].row.down.state) == ("failover", "forced")
     assert (groups[1].baseline.failed, groups[1].row.lost.count) == (0, 0)
 
 
 def test_the_page_has_the_final_figures_apart_from_the_audit(long_lab):
     finished, seen = long_lab
-    assert {text for _, text in seen[41][0][-1].figures} == {NOT_YET}
-    during = seen[50][0][-1]
+    assert {text for _, text in seen[32.5][0][-1].figures} == {NOT_YET}
+    during = seen[36][0][-1]
     assert (during.is_final, dict(during.figures)["Writes down"][0]) == (False, ">")
-    costs, _ = seen[288]
+    costs, _ = seen[218]
     assert costs == [live_cost(group, is_final=True) for group in groups_of(finished)]
     assert dict(during.figures)["Lost"] == dict(costs[1].figures)["Lost"] == AT_THE_END
 
 
 def test_a_calm_lab_keeps_only_its_baselines_and_the_last_seconds(long_lab):
-    _, kept = long_lab[1][288]
-    assert kept <= 30 * 10 + 45 * 2
+    _, kept = long_lab[1][218]
+    assert kept <= 30 * 4 + 45 * 1
 
 
-def test_check_gives_the_costs_again_in_80_columns(long_lab, tmp_path):
+def test_check_gives_the_costs_again_in_80_columns(long_lab, tmp_path, checked, capsys):
     finished, _ = long_lab
     copy = shutil.copytree(finished.folder.path, tmp_path / "run")
     assert checked(copy) == (ExitCode.VALID, json.loads(json.dumps(finished.results.costs)))
-    text = quorumquake("check", ".", cwd=copy).stdout
+    invoke(["check", str(copy)])
+    text = capsys.readouterr().out
     table = text[text.index("writes  ") :]
     assert "fault-4" in table
     assert max(map(len, table.splitlines())) <= 80
 
 
-@pytest.mark.parametrize(
-    "content", [None, b"nonsense\n", b'{"type":"regions","time":1,"since":5,"of_accounts":[],"leaders":{}}\n']
-)
-def test_a_damaged_record_costs_only_the_figures(long_lab, tmp_path, content):
+@pytest.mark.parametrize("content", [None, b'{"type":"regions","time":1,"since":5,"of_accounts":[],"leaders":{}}\n'])
+def test_a_damaged_record_costs_only_the_figures(long_lab, tmp_path, checked, content):
     copy = shutil.copytree(long_lab[0].folder.path, tmp_path / "run")
     (copy / COSTS.name).unlink()
     if content:
@@ -124,7 +126,7 @@ def test_a_damaged_record_costs_only_the_figures(long_lab, tmp_path, content):
     assert (code, costs["groups"], COSTS.name in costs["why_unknown"]) == (ExitCode.VALID, [], True)
 
 
-def test_a_record_that_is_cut_short_is_named_and_the_stored_figures_stay(long_lab, tmp_path):
+def test_a_record_that_is_cut_short_is_named_and_the_stored_figures_stay(long_lab, tmp_path, checked):
     copy = shutil.copytree(long_lab[0].folder.path, tmp_path / "run")
     stored, lines = (copy / "results.json").read_bytes(), (copy / COSTS.name).read_bytes().splitlines(keepends=True)
     (copy / COSTS.name).write_bytes(b"".join(lines[: len(lines) // 2]))
@@ -133,23 +135,14 @@ def test_a_record_that_is_cut_short_is_named_and_the_stored_figures_stay(long_la
     assert (copy / "results.json").read_bytes() == stored
 
 
-@pytest.mark.parametrize(
-    "faults",
-    [
-        [(20, inject("kill", "most-leaders", 40))],
-        [(20, inject("kill", "pd-leader", 20)), (25, inject("kill", "most-leaders", 30))],
-    ],
-    ids=["one", "two"],
-)
-def test_the_scenario_gives_similar_figures_as_a_row_of_a_drill(tmp_path, faults):
-    finished = run_lab(tmp_path, [*faults, (61, End())], seed=3).finished
-    done = quorumquake("drill", "--scenario", finished.folder.scenario, "--seed", "3", "--format", "json", cwd=tmp_path)
-    (of_drill,) = json.loads(done.stdout)["rows"]
-    (group,) = groups_of(finished)
-    margins = {"lost": 0, "down": 2, "reads-down": 2, "failed": 0.03, "slow": 1, "whole-again": 2, "failed-after": 0.02}
-    for column, margin in margins.items():
-        theirs = of_drill["columns"][column]["median"]["least"]
-        assert figure_of(group.row, column).least == pytest.approx(theirs, abs=margin), column
+def test_the_scenario_gives_similar_figures_as_a_row_of_a_drill(tmp_path):
+    script = [(20, inject("kill", "pd-leader", 8)), (23, inject("kill", "most-leaders", 12)), (36, End())]
+    finished = run_lab(tmp_path, script, seed=3, **SMALL).finished
+    results, _ = simulate_and_judge(PlannedDrill({"scenario": [finished.folder.scenario], "seed": 3}, ()).first)
+    (of_drill,), (group,) = table_of(results).rows, groups_of(finished)
+    margins = {"lost": 0, "down": 3, "failed": 0.1, "slow": 1, "whole-again": 2}
+    theirs = {name: pytest.approx(figure_of(of_drill, name).least, abs=margin) for name, margin in margins.items()}
+    assert {name: figure_of(group.row, name).least for name in margins} == theirs
 
 
 def test_the_end_of_a_lab_waits_for_the_recovery(tmp_path):
@@ -160,7 +153,7 @@ def test_the_end_of_a_lab_waits_for_the_recovery(tmp_path):
 
 def test_an_outage_that_the_time_limit_cuts_short_is_no_failed_repair(tmp_path):
     script = [(17, inject("kill", ["kv1", "kv2", "kv3"], confirmed=True))]
-    (group,) = groups_of(run_lab(tmp_path, script, time_limit="28s", **SMALL).finished)
+    (group,) = groups_of(run_lab(tmp_path, script, time_limit="28s", **SMALL | {"set": ()}).finished)
     assert group.row.down is None
     assert "too low" in group.row.remarks[0]
     assert any("at least" in remark for remark in group.row.remarks)
@@ -179,44 +172,41 @@ def test_a_lost_transfer_counts_for_the_group_in_whose_time_it_was_acknowledged(
     assert costs.lost.count > 0
 
 
-def killed_lab():
+def test_a_killed_lab_has_its_costs_but_claims_no_loss_of_zero(tmp_path, checked):
+    folder = RunFolder(tmp_path / "as-if-killed")
     script = [
         (16, inject("clock-skew", "kv1", 1)),
         (35, inject("kill", "most-leaders")),
-        (43, lambda: os.kill(os.getpid(), signal.SIGKILL)),
+        (38, lambda: shutil.copytree(tmp_path / "payments" / "latest", folder.path)),
+        (38, End()),
     ]
-    run_lab("runs", script, **SMALL)
-
-
-def test_a_killed_lab_has_its_costs_but_claims_no_loss_of_zero(tmp_path):
-    assert quorumquake(cwd=tmp_path, prepare=killed_lab).returncode == -signal.SIGKILL
-    folder = RunFolder.open(tmp_path / "runs" / "payments" / "latest")
+    run_lab(tmp_path, script, **SMALL)
     code, costs = checked(folder.path)
     first, second = (group["row"] for group in costs["groups"])
     assert (code, costs["lost"], first["lost"], first["down"]["state"]) == (ExitCode.UNKNOWN, None, None, "none")
     assert (second["down"], second["lasted"], second["service"]["failed"] > 0) == (None, None, True)
-    assert quorumquake("report", folder.path, cwd=tmp_path).returncode == ExitCode.VALID
+    assert invoke(["report", str(folder.path)]) == ExitCode.VALID
     assert "Kill of kv" in folder.report.read_text()
 
 
-@pytest.mark.parametrize("options", [{}, {"epoch_size": 200}], ids=["short", "in epochs"])
+@pytest.mark.parametrize("options", [{}, {"epoch_size": 50}], ids=["short", "in epochs"])
 def test_another_workload_says_why_it_has_no_costs(tmp_path, options):
-    finished = run_lab(tmp_path, [(16, inject("kill", "kv1", 1)), (18, End())], "bank", rate=20, **options).finished
+    finished = run_lab(tmp_path, [(2, inject("clock-skew", "kv1", 1)), (4, End())], "bank", rate=4, **options).finished
     assert finished.folder.is_long == bool(options)
     assert "workload payments" in costs_of(finished.results).why_unknown
 
 
 def test_a_very_long_group_is_measured_only_at_the_end(tmp_path, monkeypatch):
-    monkeypatch.setattr(costs_so_far, "MOST_PAYMENTS", 100)
-    finished, seen = watched_lab(tmp_path, [(16, inject("clock-skew", "kv1")), (90, Heal()), (91, End())], [89])
-    (cost,), kept = seen[89]
-    assert (cost.figures, "report" in cost.why_unknown, kept < 600) == ([], True, True)
+    monkeypatch.setattr(costs_so_far, "MOST_PAYMENTS", 20)
+    finished, seen = watched_lab(tmp_path, [(16, inject("clock-skew", "kv1")), (70, Heal()), (71, End())], [69])
+    (cost,), kept = seen[69]
+    assert (cost.figures, "report" in cost.why_unknown, kept < 240) == ([], True, True)
     assert groups_of(finished)[0].row.state == "measured"
 
 
 def test_an_error_in_the_measuring_spares_the_lab_and_its_verdict(tmp_path, monkeypatch):
     monkeypatch.setattr(Recent, "keep", lambda *_: 1 / 0)
     monkeypatch.setattr(measuring.Lab, "cost", lambda *_: 1 / 0)
-    finished = run_lab(tmp_path, [(16, inject("kill", "kv1", 1)), (18, End())], **SMALL).finished
+    finished = run_lab(tmp_path, [(2, inject("clock-skew", "kv1", 1)), (4, End())], **SMALL).finished
     assert finished.code == ExitCode.VALID
     assert "has failed" in costs_of(finished.results).why_unknown

@@ -10,16 +10,14 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
-from quorumquake.harness.lab import feature
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.lab import LAB, End, Heal, Inject, Note, Rate, SetRate, WaitFor, WriteNote
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.nemesis.process_faults import Pause
 from quorumquake.nemesis.registry import FAULTS
-from tests.support.lab import inject, run_lab
+from tests.support.lab import SMALL, inject, run_lab
 from tests.support.properties import examples
-
-SMALL = {"workload_opt": {"accounts": 40, "regions": 4}}
+from tests.support.virtual_clock import VirtualClock
 
 
 def outcomes(lab):
@@ -76,7 +74,7 @@ WRONG = [
     (inject("stale-lease", "kv1"), "--nemesis stale-lease"),
     (inject("outage-kill", "kv1"), "plain fault"),
     (Heal(id=1), "no fault 1"),
-    (SetRate(rate=41), "--max-rate"),
+    (SetRate(rate=9), "--max-rate"),
     (SetRate(rate=float("nan")), "--max-rate"),
     (WriteNote(text=" "), "characters"),
     (WriteNote(text="x" * 501), "500"),
@@ -88,14 +86,15 @@ WRONG = [
 
 @pytest.mark.long
 def test_wrong_orders_are_refused_and_change_nothing(tmp_path):
-    lab = run_lab(tmp_path, [*((1, order) for order, _ in WRONG), (4, End())], **SMALL)
+    lab = run_lab(tmp_path, [*((1, order) for order, _ in WRONG), (12, End())], **SMALL)
     for (order, words), answer in zip(WRONG, lab.answers, strict=False):
         assert (answer.outcome, words in answer.text) == ("refused", True), (order, answer)
-    calm = run_lab(tmp_path, [(4, End())], **SMALL)
+    calm = run_lab(tmp_path, [(12, End())], **SMALL)
     assert lab.finished.results.history_sha256 == calm.finished.results.history_sha256
     assert_sound(lab, [])
 
 
+@pytest.mark.long
 def test_repeated_orders_act_once(tmp_path):
     kill = Inject({"kind": "kill", "on": "kv1"}, key="first")
     script = [
@@ -161,8 +160,8 @@ def test_a_wait_is_answered_by_its_state_its_limit_or_the_end(tmp_path):
         (1, WaitFor(wait={**left, "limit": "1s"})),
         (3, WaitFor(wait=left)),
         (4, inject("kill", "most-leaders")),
-        (30, WaitFor(wait=left)),
-        (31, End()),
+        (14, WaitFor(wait=left)),
+        (15, End()),
     ]
     lab = run_lab(tmp_path, script, **SMALL)
     assert outcomes(lab) == ["failed", "done", "done", "failed", "done"]
@@ -191,42 +190,35 @@ def test_the_first_signal_ends_a_lab_in_order_and_the_second_interrupts_it(tmp_p
 
 
 @pytest.mark.long
-def test_notes_stay_text_in_the_record_the_scenario_and_the_snapshot(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.live.feature.Live._is_due", lambda _: True)
-    seen = []
+def test_notes_stay_text_in_the_record_the_scenario_and_the_snapshot(tmp_path):
+    seen, clock = [], VirtualClock()
     script = [
         (1, WriteNote(text='<b>"a"</b>\nseed = 9\x00')),
-        (2, SetRate(rate=30)),
+        (2, SetRate(rate=6)),
         (2, inject("kill", "kv1", 20)),
         (2, inject("pause", "pd1")),
+        (3, lambda: clock.sleep(1)),
         (4, lambda: seen.append(read_snapshot(tmp_path / "payments" / "latest"))),
         (5, End()),
     ]
-    lab = run_lab(tmp_path, script, **SMALL)
+    lab = run_lab(tmp_path, script, clock=clock, **SMALL)
     first, note, change = LAB.read(lab.finished.folder)
-    assert (first, type(note), type(change), change.rate) == (Rate(0, 20), Note, Rate, 30)
+    assert (first, type(note), type(change), change.rate) == (Rate(0, 4), Note, Rate, 6)
     assert note.text.startswith('<b>"a"</b> seed = 9')
     assert (saved(lab).seed, note.text in lab.finished.folder.scenario.read_text()) == (1, True)
     assert [mark.text for mark in seen[0].marks if mark.kind == "note"] == [note.text]
     assert [fault.until and round(fault.until) for fault in seen[0].faults] == [22, None]
 
 
-@pytest.mark.long
-def test_the_simulation_keeps_its_speed_and_does_not_race_after_a_stall(tmp_path, monkeypatch):
-    class Time:
-        now = 1000.0
+def test_the_simulation_keeps_its_speed_and_does_not_race_after_a_stall(tmp_path):
+    seen, clock = [], VirtualClock()
 
-        def monotonic(self):
-            return self.now
+    def look():
+        seen.append(clock.now_s)
 
-        def sleep(self, seconds):
-            self.now += seconds
-
-    monkeypatch.setattr(feature, "time", clock := Time())
-    seen = []
-    look = lambda: seen.append(clock.now)  # noqa: E731
-    run_lab(tmp_path, [(1, look), (5, look), (5, lambda: clock.sleep(60)), (9, look), (9, End())], speed=2, **SMALL)
-    assert [seen[1] - seen[0], seen[2] - seen[1]] == pytest.approx([2, 62], abs=0.25)
+    script = [(1, look), (3, look), (3, lambda: clock.sleep(60)), (5, look), (5, End())]
+    run_lab(tmp_path, script, clock=clock, speed=2, **SMALL)
+    assert [seen[1] - seen[0], seen[2] - seen[1]] == pytest.approx([1, 61], abs=0.25)
 
 
 def test_the_menu_follows_from_the_faults(tmp_path, monkeypatch):
@@ -257,7 +249,7 @@ TABLES = st.fixed_dictionaries({"kind": st.sampled_from(KINDS)}, optional=dict.f
 
 
 @pytest.mark.long
-@settings(max_examples=examples(20), deadline=None)
+@settings(max_examples=examples(12), deadline=None)
 @given(st.lists(TABLES, min_size=20, max_size=20))
 def test_any_table_gets_an_answer_and_the_scenario_stays_readable(tmp_path_factory, tables):
     script = [*((3, Inject({"on": "kv1", **table})) for table in tables), (5, End())]

@@ -1,26 +1,24 @@
 """The scenario of a lab repeats it."""
 
-import os
 import random
-import signal
+import shutil
 from functools import partial
 
 import pytest
 
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.lab import feature
 from quorumquake.harness.records.lab import End, Heal, Inject, SetRate, WaitFor, WriteNote
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
-from tests.support.forked import quorumquake
-from tests.support.lab import inject, run_lab
+from tests.support.lab import SMALL, inject, run_lab
+from tests.support.properties import SEEDS
+from tests.support.virtual_clock import VirtualClock
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("own_labs")]
 
-SMALL = {"workload_opt": {"accounts": 40, "regions": 4}}
-SEEDS = 8 * int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))
 TARGETS = ["kv1", "kv2", "kv3", "pd1", "pd2", "pd-leader", "most-leaders", "region-leader"]
 
 
@@ -36,19 +34,19 @@ def random_order(draw):
             inject(draw.choice(["leader-transfer", "split", "pd-transfer"])),
             Heal(id=draw.randint(1, 4)),
             Heal(),
-            SetRate(rate=draw.choice([1, 3.3, 20, 40])),
+            SetRate(rate=draw.choice([1, 3.3, 4, 8])),
             WaitFor(wait={"state": draw.choice(["leaders-left", "log-behind"]), "on": "kv1"}),
             WriteNote(text="a note"),
         ]
     )
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", range(1, 1 + 3 * SEEDS))
 def test_random_orders_give_the_history_of_their_scenario(tmp_path, seed):
     draw = random.Random(seed)
-    times = sorted(draw.choice([draw.randint(1, 25), draw.uniform(1, 25)]) for _ in range(seed and 14))
+    times = sorted(draw.choice([draw.randint(1, 25), draw.uniform(1, 25)]) for _ in range(14))
     script = [*((at, random_order(draw)) for at in times), (26, End())]
-    workload, options = ("bank", {"rate": 20}) if seed % 4 == 3 else (None, SMALL)
+    workload, options = ("bank", {"rate": 4}) if seed % 4 == 3 else (None, SMALL)
     while True:  # an order that has failed is not in the scenario
         lab = run_lab(tmp_path, script, workload, seed=seed, **options)
         answered = zip(script, lab.answers, strict=True)
@@ -65,37 +63,39 @@ def test_random_orders_give_the_history_of_their_scenario(tmp_path, seed):
     assert again.code == lab.finished.code
 
 
-def test_the_commands_take_the_folder_of_a_lab(tmp_path):
-    script = [(3, inject("kill", "kv1")), (4, SetRate(rate=10)), (8, End())]
+def test_the_commands_take_the_folder_of_a_lab(tmp_path, capsys):
+    script = [(3, inject("kill", "kv1")), (4, SetRate(rate=5)), (8, End())]
     folder = run_lab(tmp_path, script, **SMALL).finished.folder
-    for words in (["check"], ["report"], ["replay"]):
-        done = quorumquake(*words, folder.path, cwd=tmp_path)
-        assert done.returncode == ExitCode.VALID, done.stderr
-    assert "is the same" in done.stderr
-    drill = quorumquake("drill", "--scenario", folder.scenario, cwd=tmp_path)
-    assert (drill.returncode, "rates" in drill.stderr) == (ExitCode.VALID, True), drill.stderr
+    for command in ("check", "report", "replay"):
+        assert invoke([command, str(folder.path)]) == ExitCode.VALID
+    assert "is the same" in capsys.readouterr().err
+    assert invoke(["drill", "--scenario", str(folder.scenario), "--dry-run"]) == ExitCode.VALID
+    assert "rates" in capsys.readouterr().err
 
 
-def test_a_lab_with_an_anomaly_shrinks(tmp_path):
-    script = [(1, inject("clock-skew", "kv1")), (4, End())]
-    lab = run_lab(tmp_path, script, "bank", bug="skip-write-conflict")
+def test_a_lab_with_an_anomaly_shrinks(tmp_path, capsys):
+    script = [(0.5, End())]
+    lab = run_lab(tmp_path, script, "bank", bug="skip-write-conflict", nodes=3, workload_opt={"accounts": 2})
     assert lab.finished.code == ExitCode.ANOMALY
-    done = quorumquake("shrink", lab.finished.folder.path, cwd=tmp_path)
-    assert (done.returncode, "repeat it with" in done.stderr) == (ExitCode.ANOMALY, True), done.stderr
+    assert invoke(["shrink", str(lab.finished.folder.path)]) == ExitCode.ANOMALY
+    assert "repeat it with" in capsys.readouterr().err
 
 
-def killed_lab():
-    feature._SAVE_S = 0
-    script = [(3, inject("kill", "kv1")), (6.5, lambda: os.kill(os.getpid(), signal.SIGKILL))]
-    run_lab("runs", script, **SMALL)
+def test_a_lab_saves_its_scenario_every_two_seconds_so_that_a_killed_one_can_be_repeated(tmp_path, capsys):
+    def as_if_killed(name):
+        return lambda: shutil.copytree(tmp_path / "payments" / "latest", tmp_path / name)
 
-
-def test_a_killed_lab_leaves_a_history_and_a_scenario(tmp_path):
-    assert quorumquake(cwd=tmp_path, prepare=killed_lab).returncode == -signal.SIGKILL
-    folder = RunFolder.open(tmp_path / "runs" / "payments" / "latest")
-    spec = read_scenario(folder.scenario, {}).spec
-    assert ([fault.kind for fault in spec.faults], spec.time_limit_s) == (["kill"], 6)
-    for command, code in (("check", ExitCode.UNKNOWN), ("report", ExitCode.VALID), ("replay", ExitCode.UNKNOWN)):
-        done = quorumquake(command, folder.path, cwd=tmp_path)
-        assert done.returncode == code, done.stderr
-    assert "1 kill" in done.stdout
+    clock = VirtualClock()
+    script = [
+        (1.5, inject("kill", "kv1")),
+        (2, lambda: clock.sleep(1.9)),
+        (4.5, as_if_killed("early")),
+        (5, lambda: clock.sleep(0.2)),
+        (7.5, as_if_killed("late")),
+        (8, End()),
+    ]
+    run_lab(tmp_path, script, clock=clock, **SMALL)
+    early, late = (read_scenario(RunFolder(tmp_path / name).scenario, {}).spec for name in ("early", "late"))
+    assert (early.faults, [fault.kind for fault in late.faults], late.time_limit_s) == ((), ["kill"], 6)
+    assert invoke(["replay", str(tmp_path / "late")]) == ExitCode.UNKNOWN
+    assert "1 kill" in capsys.readouterr().out
