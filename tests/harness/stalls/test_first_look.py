@@ -22,8 +22,8 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.stalls import feature
 from quorumquake.harness.stalls.feature import Stalls
+from tests.support.properties import SEEDS
 
-RUN_S = 60
 QUICK = Timers(1_000, 1_000, 1_000, 1_000, 3_000, region_heartbeat_ms=2_000, stale_check_ms=0)
 
 
@@ -59,11 +59,11 @@ class Bench:
 
         self._patch(SimProbes, method, planted)
 
-    def progress(self, timers=QUICK, **options):
+    def progress(self, timers=QUICK, accounts=2, **options):
         if timers:
             self._patch(SimCluster, "_timers", lambda _: timers)
-        usual = {"probes": True, "nemesis": "none", "rate": 0.3, "time_limit": f"{RUN_S}s", "seed": 1}
-        results, history = simulate_and_judge(make_spec("bank", **usual | options))
+        usual = {"probes": True, "nemesis": "none", "rate": 0.3, "time_limit": "1s", "nodes": 3, "seed": 1}
+        results, history = simulate_and_judge(make_spec("bank", {"accounts": accounts}, **usual | options))
         for entry in PROBES.read(None, history.attachments):
             if isinstance(entry, FirstLook):
                 self.look, self.look_s = entry, (entry.end - entry.start) / SECOND
@@ -100,34 +100,22 @@ BUGS = {
 }
 
 
-def test_each_replica_of_a_sound_cluster_passes(bench):
+def test_each_replica_of_a_sound_cluster_passes_briefly_and_without_a_notice(bench):
     progress = bench.progress()
     replicas = 3 * progress.details["regions"]
     assert progress.valid is True
     assert progress.details[MEASURED].endswith(f"{replicas} x replica, {replicas} x read, {replicas} x safe timestamp")
+    assert (bench.look_s <= 4, bench.waits) == (True, [])
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_a_stall_that_a_write_cures_is_found(bench, bug):
+def test_a_stall_that_a_write_cures_is_found_after_a_wait_that_the_run_announces(bench, bug):
     name, *planted = BUGS[bug]
     bench.plant(*planted)
     progress = bench.progress()
-    assert (progress.valid, set(progress.counts)) == (False, {name})
-
-
-@pytest.mark.parametrize("bug", BUGS)
-def test_a_short_run_waits_out_the_deadline_and_says_so(bench, bug):
-    name, *planted = BUGS[bug]
-    bench.plant(*planted)
-    progress = bench.progress(time_limit="5s")
     assert (progress.valid, set(progress.counts), progress.details[UNJUDGED]) == (False, {name}, "")
     said_at, most_s = bench.waits[0]
     assert said_at < bench.look.end / SECOND <= said_at + most_s
-
-
-def test_a_run_without_a_failed_probe_looks_briefly_and_announces_no_wait(bench):
-    assert bench.progress(time_limit="5s").valid is True
-    assert (bench.look_s <= 4, bench.waits) == (True, [])
 
 
 @pytest.mark.parametrize(
@@ -142,7 +130,7 @@ def test_the_wait_ends_as_soon_as_a_failed_probe_passes(bench, planted):
         return (route.id, store) == (1, "kv3") and began[-1] < began[0] + 10
 
     bench.plant(*planted, is_early)
-    progress = bench.progress(time_limit="5s")
+    progress = bench.progress()
     assert (progress.valid, progress.details[UNJUDGED]) == (True, "")
     assert 10 <= bench.look_s <= 14
 
@@ -159,14 +147,14 @@ def test_the_wait_ends_as_soon_as_a_failed_probe_passes(bench, planted):
 )
 def test_a_probe_that_fails_itself_is_unknown_unless_the_cluster_cannot_offer_it(bench, planted, valid):
     bench.plant(*planted)
-    assert bench.progress(time_limit="5s").valid == valid
+    assert bench.progress().valid == valid
     assert (bench.look_s <= 4) == (valid is True)
 
 
 def test_a_replica_that_creeps_for_ever_is_unknown(bench):
     applied = itertools.count(-1000)
     bench.plant("replica", lambda state: replace(state, role="follower", applied=next(applied)))
-    assert bench.progress(time_limit="5s").valid == "unknown"
+    assert bench.progress().valid == "unknown"
 
 
 @pytest.mark.parametrize("hibernates", [True, False])
@@ -174,7 +162,7 @@ def test_a_hibernating_region_has_until_its_checks_for_a_stale_state(bench, hibe
     bench.plant(*BUGS["PD has another leader"][1:])
     bench.plant("replica", lambda state: replace(state, hibernates=hibernates), always)
     timers = replace(QUICK, stale_check_ms=10_000)
-    assert bench.progress(timers, time_limit="5s").valid is False
+    assert bench.progress(timers).valid is False
     assert (bench.look_s > (timers.route_ms + timers.sleep_ms) / 1000) == hibernates
 
 
@@ -190,7 +178,7 @@ def test_default_probes_that_fail_are_unknown_unless_a_server_has_ended(bench, m
     monkeypatch.setattr(Stalls, "__init__", by_default)
     monkeypatch.setattr(feature, "_down_for_good", lambda _: ["kv1"] * has_ended)
     bench.plant("routes", fail, always)
-    progress = bench.progress(time_limit="5s")
+    progress = bench.progress()
     assert (progress and progress.valid) == valid
 
 
@@ -256,8 +244,8 @@ def test_the_deadlines_follow_the_settings():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", range(1, 1 + 2 * SEEDS))
 def test_a_sound_cluster_passes_after_faults(bench, seed):
-    progress = bench.progress(None, nemesis="all", deep=True, rate=3, time_limit="100s", seed=seed)
+    progress = bench.progress(None, 8, nodes=5, nemesis="all", deep=True, rate=2, time_limit="60s", seed=seed)
     assert progress.valid is True
     assert "x safe timestamp" in progress.details[MEASURED]

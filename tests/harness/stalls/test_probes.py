@@ -8,6 +8,7 @@ import pytest
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.cluster.sim.client import SimStore
+from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -18,6 +19,8 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.stalls.feature import Stalls
 from quorumquake.harness.stalls.routing import Router
+from tests.harness.stalls.test_first_look import QUICK
+from tests.support.properties import SEEDS
 
 ROUTE = Route(1, b"", b"", (1, 1), "kv2", {"kv1": 1, "kv2": 2, "kv3": 3}, (("kv1", "kv2", "kv3"),))
 
@@ -55,10 +58,13 @@ def test_a_probe_leaves_a_leader_that_is_gone_and_remembers_the_new_one():
     assert stores_asked(Answer("timeout"), silent=("kv2",)) == "kv1 kv3"
 
 
-def probed(**options):
-    """Return the verdicts, the result of ``settle`` and the sweeps of a bank."""
-    usual = {"probes": True, "deep": True, "nemesis": "none", "rate": 3, "time_limit": "3s", "seed": 1}
-    results, history = simulate_and_judge(make_spec("bank", **usual | options))
+def probed(accounts=2, timers=QUICK, **options):
+    """Return the verdicts, the result of ``settle`` and the sweeps of a bank. With ``QUICK``, the bound is 11 s."""
+    usual = {"probes": True, "deep": True, "nemesis": "none", "rate": 3, "time_limit": "1s", "nodes": 3, "seed": 1}
+    with pytest.MonkeyPatch.context() as patch:
+        if timers:
+            patch.setattr(SimCluster, "_timers", lambda _: timers)
+        results, history = simulate_and_judge(make_spec("bank", {"accounts": accounts}, **usual | options))
     entries = list(PROBES.read(None, history.attachments))
     settles = [op for op in history.nemesis_ops() if op.f == SETTLE]
     verdicts = {verdict.checker: verdict for verdict in results.verdicts}
@@ -66,7 +72,7 @@ def probed(**options):
 
 
 def test_each_voter_leads_and_locks_each_key_but_only_after_the_final_reads():
-    verdicts, (began, ended), sweeps = probed()
+    verdicts, (began, ended), sweeps = probed(8, nodes=5, time_limit="3s")
     assert verdicts["progress"].valid is verdicts["settling"].valid is True
     assert ended.value["led"] == ended.value["replicas"] == 3 * ended.value["compared"] == 3 * ended.value["regions"]
     locked = [
@@ -138,11 +144,11 @@ def test_servers_that_miss_every_deadline_have_not_stalled(monkeypatch):
     right = SimProbes.write
 
     async def write(*arguments):
-        await asyncio.sleep(20)
+        await asyncio.sleep(4)
         return await right(*arguments)
 
     monkeypatch.setattr(SimProbes, "write", write)
-    verdicts, _, _ = probed(time_limit="70s", rate=1)
+    verdicts, _, _ = probed(time_limit="20s", rate=1)
     assert verdicts["progress"].details["longest_outage_ns"] > verdicts["progress"].details["bound_ms"] * 1e6
     assert not verdicts["progress"].counts
 
@@ -156,7 +162,7 @@ def test_a_time_that_stands_still_is_a_stall_only_behind_the_clock_of_pd(monkeyp
 
     monkeypatch.setattr(PdMember, "wall", lambda _: start_ms * 10**6)
     monkeypatch.setattr(SimProbes, "wall_ms", wall_ms)
-    assert probed(time_limit="80s", rate=1, deep=False)[0]["progress"].counts == counts
+    assert probed(time_limit="7s", rate=1, deep=False)[0]["progress"].counts == counts
 
 
 def test_probes_that_fail_leave_the_other_verdicts_alone(monkeypatch):
@@ -174,7 +180,7 @@ def test_on_a_cluster_of_the_user_probes_write_only_below_the_prefix(monkeypatch
     keys = []
     monkeypatch.setattr(Stalls, "_creates_cluster", False)
     monkeypatch.setattr(SimProbes, "write", lambda *arguments: keys.append(arguments[3]) or right(*arguments))
-    verdicts, settles, _ = probed()
+    verdicts, settles, _ = probed(time_limit="3s")
     assert (verdicts["progress"].valid, settles) == (True, [])
     assert {key[:12] for key in keys} == {b"qq/bank/sim/"}
 
@@ -184,20 +190,20 @@ def test_a_library_that_stops_working_is_blamed_and_not_the_cluster(monkeypatch)
     right = SimStore.begin
 
     async def begin(*arguments, **options):
-        if 10 < asyncio.get_running_loop().time() < 160:
+        if 3 < asyncio.get_running_loop().time() < 42:
             raise UnavailableBeforeCommit("it has lost its connection")
         return await right(*arguments, **options)
 
     monkeypatch.setattr(SimStore, "begin", begin)
-    progress = probed(time_limit="165s")[0]["progress"]
+    progress = probed(time_limit="45s")[0]["progress"]
     assert (progress.valid, set(progress.counts)) == ("unknown", {"stalled-library"})
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("seed", range(1, 1 + SEEDS))
 @pytest.mark.parametrize(("nemesis", "limit"), [("all", "30s"), ("outage,kill,schedule", "140s")])
 def test_a_sound_cluster_never_stalls(seed, nemesis, limit):
-    verdicts, _, _ = probed(seed=seed, nemesis=nemesis, time_limit=limit, change_feed=True)
+    verdicts, _, _ = probed(8, None, nodes=5, seed=seed, nemesis=nemesis, time_limit=limit, change_feed=True)
     assert verdicts["progress"].valid is verdicts["settling"].valid is True
     assert not [verdict for verdict in verdicts.values() if verdict.valid is False]
 

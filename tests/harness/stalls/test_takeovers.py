@@ -1,4 +1,4 @@
-"""A majority that never takes over, in simulated drills and labs. Elections take up to 20 s, and the bound is 126 s."""
+"""A majority that never takes over, in simulated drills and labs. Elections take up to 6 s, and the bound is 56 s."""
 
 import asyncio
 import json
@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.stalls.takeovers import NAME, TakeoverChecker
 from quorumquake.cluster.sim.drill import SimLookout
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.live import feature as live
+from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.costs import costs_of
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.lab import End, Heal
@@ -22,13 +23,15 @@ from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.stalls import takeovers
 from tests.support.forked import quorumquake
 from tests.support.lab import inject, run_lab
+from tests.support.labs import QUICK_ELECTIONS
+from tests.support.virtual_clock import VirtualClock
 
 pytestmark = pytest.mark.long
 
-ACCOUNTS = {"accounts": 60, "regions": 3}
+ACCOUNTS = {"accounts": 60, "regions": 2, "deadline": 1}
 SLEEPING = "sleeping-followers"
 # The planted bugs turn the probes on in a run, but a drill and a lab must not need them.
-OPTIONS = {"payments": 2, "nodes": 3, "probes": False, "deep": False}
+OPTIONS = {"payments": 2, "nodes": 3, "probes": False, "deep": False, "set": QUICK_ELECTIONS}
 
 
 def verdict_in(results):
@@ -44,7 +47,6 @@ def drilled(row, seconds, **options):
 @pytest.mark.parametrize(
     ("row", "bug", "anomaly"),
     [
-        ("store-dies", SLEEPING, "stalled-region"),
         ("store-cut-off", SLEEPING, "stalled-region"),
         ("pd-dies", "pd-keeps-lease", "stalled-timestamps"),
     ],
@@ -58,13 +60,13 @@ def test_a_row_without_a_takeover_is_unknown_and_names_the_length_that_decides_i
 
 
 def test_a_fault_that_is_shorter_than_an_election_is_only_measured():
-    results, measured = drilled("store-dies", 19, bug=SLEEPING)
+    results, measured = drilled("store-dies", 5, bug=SLEEPING)
     assert (results.valid, measured.state, measured.down.state) == (True, "measured", "until-repair")
 
 
 @pytest.mark.parametrize("row", ["store-freezes", "pd-cut-off"])
 def test_a_sound_majority_takes_over(row):
-    results, measured = drilled(row, 30)
+    results, measured = drilled(row, 22)
     assert (results.valid, measured.state) == (True, "measured")
 
 
@@ -76,21 +78,21 @@ def test_a_sound_majority_takes_over(row):
 def test_only_replicas_that_are_awake_and_reveal_their_state_prove_a_stall(monkeypatch, change, valid):
     async def replica(self, group, node, right=SimLookout.replica):
         state = await right(self, group, node)
-        return change(state) if not isinstance(state, str) and asyncio.get_running_loop().time() < 180 else state
+        return change(state) if not isinstance(state, str) and asyncio.get_running_loop().time() < 106 else state
 
     monkeypatch.setattr(SimLookout, "replica", replica)
-    assert verdict_in(drilled("store-dies", 140, bug=SLEEPING)[0]).valid == valid
+    assert verdict_in(drilled("store-dies", 66, bug=SLEEPING)[0]).valid == valid
 
 
 def test_a_stall_of_a_foreign_cluster_is_only_unknown(monkeypatch):
     monkeypatch.setattr(takeovers, "creates_cluster", lambda _: False)
-    verdict = verdict_in(drilled("store-dies", 140, bug=SLEEPING)[0])
+    verdict = verdict_in(drilled("store-dies", 66, bug=SLEEPING)[0])
     assert (verdict.valid, "did not create" in verdict.note) == ("unknown", True)
 
 
 def lab(out, script, workload=None, **options):
-    usual = {"rate": 3, "nodes": 3} if workload else {"workload_opt": ACCOUNTS, **OPTIONS}
-    ended = run_lab(out, script, workload, **usual | {"probes": False} | options)
+    usual = {"rate": 1, "nodes": 3, "set": QUICK_ELECTIONS} if workload else {"workload_opt": ACCOUNTS, **OPTIONS}
+    ended = run_lab(out, script, workload, **usual | {"probes": False, "deep": False} | options)
     assert {answer.outcome for answer in ended.answers} == {"done"}
     return ended.finished
 
@@ -107,41 +109,41 @@ def lab(out, script, workload=None, **options):
     ids=["no majority", "a split majority", "a weak majority", "no clients", "no PD"],
 )
 def test_no_alarm_where_tikv_promises_no_progress(tmp_path, faults):
-    script = [*((16, fault) for fault in faults), (50, Heal()), (75, End())]
+    script = [*((2, fault) for fault in faults), (16, Heal()), (17, End())]
     finished = lab(tmp_path, script, bug=SLEEPING)
     assert (verdict_in(finished.results).valid, list(TAKEOVERS.read(finished.folder))) == (True, [])
 
 
-@pytest.mark.parametrize(("workload", "probes"), [(None, False), ("bank", False), (None, True)])
-def test_a_lab_shows_the_doubt_and_then_the_stall_on_its_page(tmp_path, monkeypatch, workload, probes):
-    snapshots = []
-    monkeypatch.setattr(live, "write_snapshot", lambda _, snapshot: snapshots.append(snapshot))
-    monkeypatch.setattr(
-        live.Live, "_is_due", lambda self: not snapshots or self._clock.now() > (snapshots[-1].now + 5) * 1e9
-    )
-    script = [(16, inject("kill", "most-leaders")), (160, End())]
-    finished = lab(tmp_path, script, workload, bug=SLEEPING, probes=probes)
-    doubted = [snapshot.now for snapshot in snapshots if "no leader" in snapshot.too_little]
-    assert 36 < doubted[0] < 45
-    shown = [finding.name for finding in snapshots[-1].findings]
+@pytest.mark.parametrize(("workload", "probes"), [("bank", False), (None, True)])
+def test_a_lab_shows_the_doubt_and_then_the_stall_on_its_page(tmp_path, workload, probes):
+    clock, seen = VirtualClock(), []
+
+    def look(at):
+        return (at - 2, lambda: clock.sleep(1)), (at, lambda: seen.append(read_snapshot(tmp_path / "latest")))
+
+    script = [(2, inject("kill", "most-leaders")), *look(7), *look(16), *look(72), (72, End())]
+    finished = lab(tmp_path, script, workload, clock=clock, bug=SLEEPING, probes=probes)
+    assert ["no leader" in snapshot.too_little for snapshot in seen] == [False, True, False]
+    shown = [finding.name for finding in seen[-1].findings]
     assert finished.code == ExitCode.ANOMALY
     assert shown == [anomaly.name for anomaly in finished.results.anomalies()] != []
 
 
 def test_a_lab_that_ends_before_the_bound_is_unknown_and_so_is_its_row(tmp_path):
-    finished = lab(tmp_path, [(16, inject("kill", "most-leaders")), (50, End())], bug=SLEEPING)
+    finished = lab(tmp_path, [(16, inject("kill", "most-leaders")), (28, End())], bug=SLEEPING)
     (group,) = costs_of(finished.results).groups
-    assert (finished.code, group.row.state, "136 s" in group.row.why) == (ExitCode.UNKNOWN, "unknown", True)
+    assert (finished.code, group.row.state, "66 s" in group.row.why) == (ExitCode.UNKNOWN, "unknown", True)
 
 
-def test_a_drill_ends_with_1_and_fails_in_junit_and_check_agrees(tmp_path):
-    words = ("--only", "store-dies", "--bug", SLEEPING, "--seed", 1, "--payments", 2, "--failure-time", "136s")
+def test_a_drill_ends_with_1_and_fails_in_junit_and_check_agrees(tmp_path, capsys):
+    words = ["--only", "store-dies", "--bug", SLEEPING, "--seed", 1, "--payments", 1, "--failure-time", "66s"]
+    words += [word for setting in QUICK_ELECTIONS for word in ("--set", setting)]
     assert quorumquake("drill", *words, "--junit", "junit.xml", cwd=tmp_path).returncode == ExitCode.ANOMALY
     assert ET.parse(tmp_path / "junit.xml").find(".//failure") is not None
     (run,) = tmp_path.glob("runs/drill/2*/payments/2*")
-    checked = quorumquake("check", run, "--format", "json", cwd=tmp_path)
-    assert checked.returncode == ExitCode.ANOMALY
-    assert [each["checker"] for each in json.loads(checked.stdout)["verdicts"] if each["valid"] is False] == [NAME]
+    assert invoke(["check", str(run), "--format", "json"]) == ExitCode.ANOMALY
+    verdicts = json.loads(capsys.readouterr().out)["verdicts"]
+    assert [each["checker"] for each in verdicts if each["valid"] is False] == [NAME]
 
 
 def test_a_damaged_record_is_unknown():

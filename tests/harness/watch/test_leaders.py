@@ -21,8 +21,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan, make_spec, plan_run
 from quorumquake.harness.watch.feature import Watching
 from tests.harness.features.alone import alone, during_run
-
-SEEDS = (3, 7, 11)
+from tests.support.properties import SEEDS
 
 
 def carried_out(base: Path, plan: Plan) -> RunFolder:
@@ -32,7 +31,7 @@ def carried_out(base: Path, plan: Plan) -> RunFolder:
 
 
 def planned(seed: int, **options) -> Plan:
-    return plan_run(make_spec("bank", seed=seed, time_limit=40, **options))
+    return plan_run(make_spec("bank", seed=seed, time_limit=40, rate=2, **options))
 
 
 def lines(folder: RunFolder) -> list[LeaderChange]:
@@ -40,12 +39,11 @@ def lines(folder: RunFolder) -> list[LeaderChange]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", SEEDS[:1])
-def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
-    first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
+def test_watching_does_not_change_the_history(tmp_path, monkeypatch):
+    first, second = (carried_out(tmp_path, planned(3, nemesis="all")) for _ in range(2))
     assert LEADERS.path(first).read_bytes() == LEADERS.path(second).read_bytes() != b""
     monkeypatch.setattr(Watching, "join", lambda _: False)
-    unwatched = carried_out(tmp_path, planned(seed, nemesis="all"))
+    unwatched = carried_out(tmp_path, planned(3, nemesis="all"))
     assert not LEADERS.path(unwatched).exists()
     assert unwatched.history.read_bytes() == first.history.read_bytes()
     assert not first.logs.exists()  # nor is any wall clock inside
@@ -58,7 +56,7 @@ def led_at(found: list[LeaderChange], what: str, time: int) -> str | None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", range(3, 3 + 8 * SEEDS, 4))
 def test_leaders_agree_with_what_the_nemesis_measured(tmp_path, seed):
     folder = carried_out(tmp_path, planned(seed, nemesis="pd,kill", nemesis_interval="4s"))
     found = lines(folder)
@@ -174,12 +172,12 @@ class Logging(SimCluster):
 @pytest.mark.long
 @pytest.mark.parametrize("full", [False, True])
 def test_a_real_cluster_leaves_logs_and_the_wall_clock(tmp_path, full):
-    plan = planned(4, nemesis="none", rate=2)
+    plan = planned(4, nemesis="none")
     plan.cluster = Logging(Streams(4), full=full)
     before = time.time_ns()
     folder = carried_out(tmp_path, plan)
     epoch = msgspec.json.decode(folder.origin.read_bytes())["epoch_ns"]
-    assert abs(epoch + plan.cluster.clock.now() - before) < 100 * SECOND  # virtual time has run ahead by 40 s
+    assert before - plan.cluster.clock.now() <= epoch <= time.time_ns()
     assert (folder.logs / "kv1.log").exists() is not full
     assert plan.cluster.stopped
 
