@@ -55,13 +55,15 @@ def recorded(spec: RunSpec, base: Path, every_s: float = 1.0) -> tuple[list[Snap
     return found, folder
 
 
-def written(base: Path, faults: str = FAULTS, workload: str = "payments", **options: Any) -> RunSpec:
-    """Return the spec of a scenario with these faults in TOML, and with options as a file has them."""
+def written(base: Path, faults: str = FAULTS, regions: int = 5, **options: Any) -> RunSpec:
+    """Return the spec of payments with these faults in TOML, and with options as a file has them."""
     lines = [
-        f"{name.replace('_', '-')} = {value!r}" for name, value in ({"seed": 1, "time_limit": 45} | options).items()
+        f"{name.replace('_', '-')} = {value!r}"
+        for name, value in ({"seed": 1, "time_limit": 45, "payments": 5} | options).items()
     ]
     file = base / "written.toml"
-    file.write_text("\n".join(["scenario = 1", f"workload = {workload!r}", *lines, f"faults = {faults}"]))
+    lines.append(f"workload-opt = {{ accounts = 200, regions = {regions}, deadline = 2 }}")
+    file.write_text("\n".join(["scenario = 1", "workload = 'payments'", *lines, f"faults = {faults}"]))
     return read_scenario(file, {}).spec
 
 

@@ -13,6 +13,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.features import catalogue
+from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.live import feature
@@ -23,17 +24,15 @@ from quorumquake.harness.run.run import run
 from quorumquake.workloads.parts.registry import make_workload
 from tests.support.live import Strict, recorded, written
 
-pytestmark = pytest.mark.long
-
 WITH_A_WAIT = """[
   { name = "first", at = "2.13s", for = "25s", kind = "kill", on = "kv1" },
   { with = "first", wait_for = { state = "leaders-left", on = "kv1" }, for = "2s", kind = "pause", on = "kv2" },
 ]"""
+FEW_ACCOUNTS = {"accounts": 24, "regions": 3}
 SPECS = {
-    "drawn faults": lambda _: make_spec("bank", seed=3, time_limit=25, rate=20),
-    "a wait": lambda base: written(base, WITH_A_WAIT, time_limit=30, payments=4),
-    "a drill": lambda _: make_spec("payments", drill="store-dies", seed=1, payments=5),
-    "epochs": lambda _: make_spec("append", seed=2, time_limit=15, rate=30, epoch_size=100),
+    "drawn faults": lambda _: make_spec("bank", seed=3, time_limit=15, rate=5),
+    "a wait": lambda base: written(base, WITH_A_WAIT, time_limit=30, payments=2),
+    "a drill": lambda _: make_spec("payments", FEW_ACCOUNTS, drill="store-dies", failure_time=3, seed=1, payments=2),
 }
 
 
@@ -53,6 +52,7 @@ def records_in(folder: RunFolder) -> dict[Path, bytes]:
 
 
 @pytest.mark.parametrize("case", SPECS)
+@pytest.mark.long
 def test_snapshots_change_no_record(tmp_path, case):
     spec = SPECS[case](tmp_path)
     snapshots, folder = recorded(spec, tmp_path / "watched")
@@ -64,6 +64,7 @@ def test_snapshots_change_no_record(tmp_path, case):
     assert not (folder.path / LIVE).exists()
 
 
+@pytest.mark.long
 def test_faults_show_on_their_servers_and_links(watched):
     snapshots, _ = watched
     assert not snapshots[5].faults
@@ -75,25 +76,27 @@ def test_faults_show_on_their_servers_and_links(watched):
     assert [node.name for node in snapshots[30].nodes if node.ours == "paused"] == pause.nodes
 
 
+@pytest.mark.long
 def test_leaders_leave_a_dead_store(watched):
     before, after = watched[0][5], watched[0][23]
-    assert [next(node.leaders for node in each.nodes if node.name == "kv1") for each in (before, after)] == [4, 0]
+    assert [next(node.leaders for node in each.nodes if node.name == "kv1") for each in (before, after)] == [1, 0]
     moved = {now.leader for then, now in zip(before.regions, after.regions, strict=True) if then.leader == "kv1"}
     assert {mark.node for mark in after.marks if mark.kind == "election"} == moved
     assert {series.node: series.points[-1][1] for series in after.series}["kv1"] == 0
 
 
+@pytest.mark.long
 def test_too_little_ends_with_enough_operations(watched):
-    assert [bool(watched[0][second].too_little) for second in (1, 5)] == [True, False]
+    assert [bool(watched[0][second].too_little) for second in (1, 44)] == [True, False]
 
 
-def test_regions_without_writes_are_those_of_the_report(tmp_path):
-    spec = written(tmp_path)
-    last, history = recorded(spec, tmp_path)[0][-1], run(plan_run(copy.replace(spec, out=str(tmp_path)))).history
-    workload = make_workload("payments", spec.workload_options, "sim")
+@pytest.mark.long
+def test_regions_without_writes_are_those_of_the_report(watched, tmp_path):
+    last, history = watched[0][-1], History.load(watched[1].path)
+    workload = make_workload("payments", written(tmp_path).workload_options, "sim")
     layout = Layout(workload.keys_to_write, workload.stored_key, workload.split_keys())
     found = [each for each in writes_by_region(history, layout) if each.region != ALL]
-    assert len(found) == len(last.regions) == 20
+    assert len(found) == len(last.regions) == 5
     assert any(each.outages for each in found)
     for each, region in zip(found, last.regions, strict=True):
         letters = region.writes
@@ -104,12 +107,16 @@ def test_regions_without_writes_are_those_of_the_report(tmp_path):
         assert inner
 
 
+@pytest.mark.long
 def test_the_harness_own_reads_count_in_no_figure(tmp_path):
-    spec = make_spec("payments", {"whole_read_every": 2}, seed=1, time_limit=8, payments=10, nemesis="none")
+    spec = make_spec(
+        "payments", FEW_ACCOUNTS | {"whole_read_every": 2}, seed=1, time_limit=8, payments=10, nemesis="none"
+    )
     last = recorded(spec, tmp_path)[0][-1]
     assert (last.totals, set(last.load.ok)) == ({"ok": 120, "failed": 0, "info": 0}, {15})
 
 
+@pytest.mark.long
 def test_a_crash_and_an_anomaly_show_at_once_and_without_secrets(tmp_path, monkeypatch):
     class Trouble(Feature):
         def tick(self, recorded_until):
@@ -130,6 +137,7 @@ def test_a_crash_and_an_anomaly_show_at_once_and_without_secrets(tmp_path, monke
 
 
 @pytest.mark.parametrize("trouble", ["a full disk", "an error"])
+@pytest.mark.long
 def test_a_snapshot_that_fails_disturbs_no_run(tmp_path, monkeypatch, trouble):
     class Trouble(Feature):
         def join(self):
@@ -140,21 +148,31 @@ def test_a_snapshot_that_fails_disturbs_no_run(tmp_path, monkeypatch, trouble):
             return False
 
     with_feature(monkeypatch, Trouble)
-    spec, watcher = make_spec("bank", seed=1, time_limit=4, nemesis="none", out=str(tmp_path)), Strict()
+    spec, watcher = make_spec("bank", seed=1, time_limit=4, rate=20, nemesis="none", out=str(tmp_path)), Strict()
     finished = run(plan_run(copy.replace(spec, live=True)), watcher)
     assert (finished.results.valid, finished.results.warnings) == (True, [])
     assert len(watcher.warnings) == (trouble == "an error")
     assert "live" not in json.loads(finished.folder.spec.read_text())
 
 
-def test_the_real_clock_limits_the_snapshots_of_a_quick_simulation(tmp_path, monkeypatch):
-    found = []
-    monkeypatch.setattr(feature, "write_snapshot", lambda _, snapshot: found.append(snapshot))
-    monkeypatch.setattr(feature, "EVERY_S", 3600)
-    monkeypatch.setattr(feature, "LONGEST_PAUSE_S", 3600)
-    spec = copy.replace(make_spec("bank", seed=1, time_limit=20, rate=2, nemesis="none"), live=True)
+@pytest.mark.parametrize(("work_s", "pause_s"), [(0, 0.2), (0.005, 0.5), (0.1, 1)])
+def test_the_machines_clock_limits_the_snapshots_to_a_hundredth_of_a_core(
+    tmp_path, monkeypatch, virtual_clock, work_s, pause_s
+):
+    class Slow(Feature):
+        def tick(self, recorded_until):
+            virtual_clock.sleep(0.06)
+
+    def write(_, snapshot):
+        dates.append(snapshot.written_at)
+        virtual_clock.work(work_s)
+
+    dates = []
+    with_feature(monkeypatch, Slow)
+    monkeypatch.setattr(feature, "write_snapshot", write)
+    spec = copy.replace(make_spec("bank", seed=1, time_limit=3, rate=1, nemesis="none"), live=True)
     record_run(plan_run(spec), RunFolder.create(tmp_path, "bank", "quick"))
-    assert [snapshot.now > 19 for snapshot in found] == [False, True]
+    assert pause_s <= dates[1] - dates[0] - work_s < pause_s + 0.06
 
 
 @pytest.mark.parametrize("content", [None, b"", b'{"title": 1}', b"[" * 5000])

@@ -96,8 +96,8 @@ def test_the_load_keeps_only_the_window():
         load = load_of(*((second, second + 0.5, 0, None) for second in range(seconds)))
         return len(pickle.dumps(load._seconds)), load.window(ns(seconds))[0]
 
-    (early, _), (late, figures) = after(2 * WINDOW_S), after(6 * WINDOW_S)
-    assert (late, figures.first, figures.ok) == (early, 5 * WINDOW_S, [1] * WINDOW_S)
+    (early, _), (late, figures) = after(2 * WINDOW_S), after(3 * WINDOW_S)
+    assert (late, figures.first, figures.ok) == (early, 2 * WINDOW_S, [1] * WINDOW_S)
 
 
 def test_thirty_busy_servers_fit_into_a_small_snapshot():

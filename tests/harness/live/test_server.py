@@ -40,9 +40,8 @@ def desk():
 
 
 @pytest.fixture
-def serve(tmp_path, desk, monkeypatch):
+def serve(tmp_path, desk, virtual_clock):
     """Decorate a function with it to call that with the address and a client, while the server runs."""
-    monkeypatch.setattr(server, "_LAST_POLL_S", 0)
 
     def call(test, **options):
         def command(address):
@@ -111,11 +110,25 @@ def test_it_listens_on_loopback_only_and_names_a_port_that_is_taken(serve, tmp_p
     assert ANNOUNCEMENTS not in os.environ
 
     def listeners(address, http):
-        assert {each.laddr.ip for each in psutil.Process().net_connections() if each.laddr.port == port} == {
-            "127.0.0.1"
-        }
+        own = psutil.Process().net_connections("tcp")
+        assert {each.laddr.ip for each in own if each.laddr.port == address.port} == {"127.0.0.1"}
 
-    serve(listeners, port=port)
+    serve(listeners)
+
+
+@pytest.mark.parametrize(
+    ("path", "silent_s", "was_typed", "waits_s"),
+    [("view", 0, False, 1.5), ("view", 4, True, 120), ("view", 6, True, 0), ("view?once", 0, True, 0)],
+)
+def test_the_end_waits_only_for_an_open_page(serve, virtual_clock, monkeypatch, *, path, silent_s, was_typed, waits_s):
+    monkeypatch.setattr(server, "_was_typed", lambda: was_typed)
+
+    @serve
+    def _(address, http):
+        http.get(f"/api/{path}")
+        virtual_clock.sleep(silent_s)
+
+    assert virtual_clock.now_s - silent_s == pytest.approx(waits_s, abs=0.06)
 
 
 def test_a_wrong_order_is_refused_and_never_reaches_the_run(serve, desk):
@@ -268,7 +281,7 @@ def test_the_list_of_earlier_runs_is_bounded(tmp_path):
 @pytest.mark.parametrize(("code", "verdict"), [(ExitCode.VALID, "valid"), (ExitCode.ANOMALY, None)])
 def test_a_valid_run_is_not_the_result_of_a_command_that_fails(tmp_path, monkeypatch, code, verdict):
     monkeypatch.setenv(ANNOUNCEMENTS, str(tmp_path))
-    run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit="10s", out=tmp_path / "runs")))
+    run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit="5s", rate=30, out=tmp_path / "runs")))
     board = Board(tmp_path, tmp_path / "runs", "")
     board.end.set_result((code, ""))
     view = board.view()

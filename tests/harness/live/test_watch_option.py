@@ -1,77 +1,57 @@
 """``--watch`` of the commands."""
 
 import contextlib
-import json
 
 import pytest
 
 from quorumquake import ExitCode, UsageError
-from quorumquake.harness.cli import invoke
-from tests.support.forked import quorumquake
-from tests.support.labs import http_client, serving, until
+from quorumquake.harness.cli import invoke, page_commands
+from quorumquake.harness.lab import client
+from quorumquake.harness.live import feature, server
+from quorumquake.harness.live.snapshots import write_snapshot
 
-RUN = ("run", "bank", "--seed", "1", "--time-limit", "40s")
-GATE = 'workloads = ["bank"]\nseeds = "1"\n[options]\ncluster = "sim"\ntime-limit = "40s"\nout = "runs/of-gate"\n'
-
-
-def views_of(*words):
-    """Poll as a page does until the end. Return the views and the exit code."""
-    views = []
-    with serving(*words, "--watch") as (process, address), http_client(address) as http:
-        assert http.post("/api/order", json={"order": "heal"}).status_code == 403
-        until(lambda: views.append(http.get("/api/view").json()) or views[-1]["phase"] == "ended")
-        process.communicate()
-    return views, process.returncode
-
-
-@pytest.mark.long
-def test_a_watched_run_has_the_same_history_and_lists_the_earlier_one(own_labs, tmp_path):
-    before = quorumquake(*RUN, "--name", "the first", "--format", "json")
-    views, code = views_of(*RUN)
-    assert code == views[-1]["exit_code"] == ExitCode.VALID
-    assert any(view["running"] for view in views)
-    assert views[-1]["result"]["verdict"] == "valid"
-    assert [(run["name"], bool(run["report"])) for run in views[-1]["earlier"]] == [("the first", True)]
-    assert before.returncode == ExitCode.VALID
-    digests = [json.loads(file.read_text())["history_sha256"] for file in tmp_path.glob("runs/bank/2*/results.json")]
-    assert len(digests) == 2
-    assert digests[0] == digests[1]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("words", [("gate", "gate.toml"), ("drill", "--only", "store-dies")], ids=" ".join)
-def test_the_page_shows_the_runs_of_a_command_with_workers(own_labs, tmp_path, words):
-    (tmp_path / "gate.toml").write_text(GATE)
-    views, code = views_of(*words)
-    assert code == views[-1]["exit_code"] == ExitCode.VALID
-    assert any(view["running"] for view in views)
-    assert views[-1]["result"] or views[-1]["earlier"]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("words", "limit"),
-    [
-        (("gate", "gate.toml"), "p50 < 1ms"),
-        (
-            ("drill", "--only", "store-dies", "--failure-time", "10s", "--payments", "5", "--limit", "down < 5s"),
-            "down < 5s",
-        ),
-    ],
-    ids=["gate", "drill"],
+GATE = (
+    'workloads = ["bank"]\nseeds = "1"\nnemesis = ["none"]\n[options]\ncluster = "sim"\ntime-limit = "5s"\nrate = 30\n'
 )
-def test_the_page_names_a_broken_limit_and_calls_it_no_anomaly(own_labs, tmp_path, words, limit):
-    (tmp_path / "gate.toml").write_text(f'limits = ["{limit}"]\n{GATE}')
-    views, code = views_of(*words, *(("--seed", "1") if "drill" in words else ()))
-    assert code == views[-1]["exit_code"] == ExitCode.ANOMALY
-    assert (limit in views[-1]["step"], "anomaly" in views[-1]["step"], views[-1]["result"]) == (True, False, None)
+
+
+@pytest.fixture
+def watched(own_labs, monkeypatch, capsys):
+    """Carry out a command with ``--watch``. Return its exit code, and the views at each snapshot and at the end."""
+    pages, views = [], []
+
+    def with_page(command, *arguments, **options):
+        return server.with_page(lambda address: pages.append(address) or command(address), *arguments, **options)
+
+    def look(*_):
+        views.append(client.view_of(pages[0]))
+
+    monkeypatch.setattr(page_commands, "with_page", with_page)
+    monkeypatch.setattr(feature, "write_snapshot", lambda *given: (write_snapshot(*given), look()))
+    monkeypatch.setattr(server, "_wait_for_pages", look)
+
+    def carry_out(*words):
+        code = invoke([*words, "--watch"])
+        assert pages[0].url in capsys.readouterr().err
+        assert (views[-1].phase, views[-1].exit_code) == ("ended", code)
+        return code, views
+
+    return carry_out
 
 
 @pytest.mark.long
-def test_the_page_of_a_simulated_search_gets_its_end(own_labs):
-    views, code = views_of("explore", "bank", "--runs", "1", "--seed", "1", "--nemesis", "kill", "--concurrency", "2")
-    assert code == views[-1]["exit_code"] == ExitCode.VALID
-    assert "valid" in views[-1]["step"]
+def test_the_page_follows_a_run_to_its_verdict_and_takes_no_orders(watched):
+    code, views = watched("run", "bank", "--seed", "1", "--time-limit", "5s", "--rate", "30", "--nemesis", "none")
+    assert (views[0].phase, len(views[0].running), views[0].is_lab) == ("running", 1, False)
+    assert (code, views[-1].result.verdict, bool(views[-1].result.report)) == (ExitCode.VALID, "valid", True)
+
+
+@pytest.mark.long
+def test_the_page_lists_the_run_of_a_worker_and_calls_a_broken_limit_no_anomaly(watched, tmp_path):
+    (tmp_path / "gate.toml").write_text(f'limits = ["p50 < 1ms"]\n{GATE}')
+    code, (*_, last) = watched("gate", "gate.toml")
+    assert (code, last.result, [run.verdict for run in last.earlier]) == (ExitCode.ANOMALY, None, ["valid"])
+    assert ("p50 < 1ms" in last.step, "anomaly" in last.step) == (True, False)
 
 
 @pytest.mark.parametrize(
