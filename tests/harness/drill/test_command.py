@@ -19,7 +19,7 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.harness.drill.cases import repeat, row
 from tests.support.forked import quorumquake
 
-SHORT = ("--only", "store-dies", "--failure-time", "10s", "--payments", "10")
+SHORT = ("--only", "store-dies", "--failure-time", "3s", "--payments", "3")
 
 
 def cases(file):
@@ -169,12 +169,12 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
         nemesis = ["none"]
         budget = "1ms"
         limits = ["p99 < 200ms"]
-        options = { cluster = "sim", time-limit = "3s" }
+        options = { cluster = "sim", time-limit = "3s", rate = 30 }
         [drill]
         only = ["store-dies"]
         repeat = 3
-        payments = 10
-        failure-time = "10s"
+        payments = 3
+        failure-time = "3s"
         limits = ["pd-dies: down < 1m"]
     """)
     done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", "--markdown", "summary.md", cwd=tmp_path)

@@ -168,7 +168,7 @@ def test_drawn_rounds_can_be_planned_and_include_a_sync_over_lagging_replicas(tm
     assert {recipe.theme for recipe in recipes} == DISASTERS.keys()
     of_first_site = [recipe.options["prelude"] for recipe in recipes if recipe.theme.startswith("first-site")]
     assert sum("lag:sync:" in prelude for prelude in of_first_site) >= 5
-    for recipe in [recipe for recipe in recipes if recipe.theme != "cluster-lost"][:25]:  # that one needs root
+    for recipe in [recipe for recipe in recipes if recipe.theme != "cluster-lost"][:10]:  # that one needs root
         plan = plan_round(RoundOrder(1, recipe, 120, {"client": "client-go"}), str(tmp_path))
         assert [row.name for row in plan.schedule.drill.rows] == [recipe.theme]
         assert "raft-log-gc-threshold" not in settings_of(plan.spec, "kv1", "tikv")["raftstore"]

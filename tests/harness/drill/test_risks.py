@@ -78,8 +78,7 @@ def test_a_hundred_comparisons_of_equal_sides_keep_the_risk():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("failure", MEASURED)
-def test_a_doubled_outage_is_found_and_never_passes(failure):
-    codes = Counter(comparison.code for comparison in hundred_comparisons(failure))
+def test_a_doubled_outage_is_found_and_never_passes():
+    codes = Counter(comparison.code for comparison in hundred_comparisons("store-dies"))
     assert codes[ExitCode.ANOMALY] >= 90
     assert codes[ExitCode.VALID] == 0

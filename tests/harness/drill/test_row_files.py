@@ -119,7 +119,7 @@ def test_files_are_rows_that_stay_readable_without_them(tmp_path):
         instant='faults = [{ kind = "leader-transfer", key = 0 }]',
     )
     words = [word for path in paths for word in ("--scenario", str(path))]
-    options = ("--nodes", "3", "--payments", "5", "--seed", "1", "--failure-time", "10s")
+    options = ("--nodes", "3", "--payments", "2", "--seed", "1", "--failure-time", "10s")
     done = quorumquake("drill", *words, *options, "--limit", "both: down < 60s", cwd=tmp_path)
     assert done.returncode == ExitCode.UNKNOWN, done.stderr
     assert "forced by the faults" in " ".join(done.stdout.split())

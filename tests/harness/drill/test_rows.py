@@ -82,6 +82,7 @@ def check_rows(run):
         previous = ended.time
 
 
+@pytest.mark.long
 def test_the_failures_come_in_the_order_of_the_table_and_hit_the_leaders():
     run = drilled(plan_of("pd-dies,disk-hangs,store-dies", seconds=10, regions=5, nodes=4))
     assert [entry.failure for entry in run.of(Started)] == ["store-dies", "pd-dies"]
@@ -93,7 +94,7 @@ def test_the_failures_come_in_the_order_of_the_table_and_hit_the_leaders():
 
 @pytest.mark.long
 def test_all_rows_that_the_simulation_allows_run_and_a_seed_repeats_them():
-    first, second = (drilled(plan_of("all", seconds=10, zones="a,b,c", round_trips="2ms")) for _ in range(2))
+    first, second = (drilled(plan_of("all", seconds=4, zones="a,b,c", round_trips="2ms")) for _ in range(2))
     assert first == second
     kinds = ["kill", "pause", "partition", "delay", "disk-latency", "kill", "partition", "zone-loss"]
     assert [fault.kind for fault in first.faults] == kinds
@@ -274,6 +275,7 @@ def verdict_of(plan):
     return verdict, faults_of(history)
 
 
+@pytest.mark.long
 def test_a_dead_baseline_stops_the_drill_and_names_a_lower_rate(monkeypatch):
     async def begin(self, *arguments, begin=SimStore.begin, **options):
         if 5 < now_s() < 25 and next(calls) % 10:
@@ -298,6 +300,7 @@ def failing(monkeypatch, error, fails):
     monkeypatch.setattr(SimStore, "begin", begin)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("error", "valid"), [(Unavailable, "unknown"), (WriteConflict, True)])
 def test_a_tenth_of_failures_spoils_the_baseline_of_a_named_rate_unless_they_are_conflicts(monkeypatch, error, valid):
     calls = itertools.count()

@@ -155,7 +155,7 @@ def test_a_gate_has_both_sides_in_each_repetition(tmp_path):
 
 @pytest.mark.long
 def test_a_quicker_election_is_better_and_compare_says_the_same(tmp_path):
-    words = ("--only", "store-dies", "--failure-time", "10s", "--payments", "5", "--judge", "down", "--seed", 1)
+    words = ("--only", "store-dies", "--failure-time", "10s", "--payments", "2", "--judge", "down", "--seed", 1)
     settings = ("--versus", f"{TICKS}=3", "--versus", "tikv.raftstore.raft-store-max-leader-lease=2s")
     done = quorumquake("drill", *words, *settings, "--junit", "junit.xml", cwd=tmp_path)
     assert (done.returncode, done.stdout[:11]) == (ExitCode.VALID, "B is better"), done.stdout + done.stderr
