@@ -5,7 +5,7 @@ import pytest
 from quorumquake.harness.records.lab import End, SetRate, WriteNote
 from tests.reports.browser import launch, settle, visit
 from tests.reports.drill.test_in_chromium import TOO_WIDE
-from tests.support.lab import inject, run_lab
+from tests.support.lab import SMALL, inject, run_lab
 from tests.support.needs import need_program
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("chromium")]
@@ -16,7 +16,7 @@ NOTE = "<img src=x onerror=alert(1)> {{ 7 * 7 }} " + "w" * 80
 def test_the_report_has_the_costs_the_notes_and_the_commands(tmp_path):
     chromium = need_program("chromium")
     script = [(5, WriteNote(text=NOTE)), (16, inject("kill", "most-leaders", 5)), (45, SetRate(rate=5)), (46, End())]
-    folder = run_lab(tmp_path, script, workload_opt={"accounts": 40, "regions": 4}, payments=10).finished.folder
+    folder = run_lab(tmp_path, script, **SMALL).finished.folder
     with launch(chromium) as browser, visit(browser, folder.report) as page:
         settle(page)
         section = page.locator("details:has(> #lab)")

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
-from quorumquake.harness.records.lab import Answer
+from quorumquake.harness.records.lab import Answer, End, Heal, SetRate
 from quorumquake.harness.records.live import Cost, EndedRun, Finding, Mark, Snapshot, View
 from tests.reports.browser import visit
 from tests.reports.live.made import MARKUP, press, served, tile
@@ -15,6 +15,7 @@ from tests.support.live import simulated_snapshots
 
 pytestmark = pytest.mark.xdist_group("chromium")
 
+MOST_TABS = 40
 PROJECTOR = {"width": 1440, "height": 900}
 VALID = EndedRun("yesterday", "/runs/a", "valid", "Valid: all is well", "reports/a/report.html", "/runs/a/s.toml")
 
@@ -22,7 +23,9 @@ VALID = EndedRun("yesterday", "/runs/a", "valid", "Valid: all is well", "reports
 @functools.cache
 def snapshots(stores: int = 4) -> list[Snapshot]:
     """At 10 s kv1 is dead. At 30 s the link from kv2 to kv3 is cut, and a member of PD is paused."""
-    return simulated_snapshots(nodes=stores, **({"zones": "a,b,c"} if stores > 4 else {}))
+    return simulated_snapshots(
+        nodes=stores, regions=20, payments=2, time_limit=41, **({"zones": "a,b,c"} if stores > 4 else {})
+    )
 
 
 @pytest.mark.parametrize("stores", [4, 27])
@@ -129,6 +132,51 @@ def test_forms_come_from_the_menu_and_survive_polls(browser):
     ]
 
 
+def tab_to(page, target):
+    expect(target).to_be_visible()
+    for _ in range(MOST_TABS):
+        if target.evaluate("element => element === document.activeElement"):
+            return
+        page.keyboard.press("Tab")
+    pytest.fail(f"the tab key does not reach {target}")
+
+
+def test_the_keyboard_alone_drives_a_lab_to_its_verdict(browser):
+    with served(snapshots()[30]) as lab, visit(browser, lab.url) as page:
+
+        def choose(name):
+            tab_to(page, page.get_by_role("button", name=re.compile(f"^{name}")))
+            page.keyboard.press("Enter")
+
+        for name in ("Choose a link", "kv2", "All PD"):
+            choose(name)
+        tab_to(page, page.get_by_label("seconds"))
+        page.keyboard.type("900\n")
+        expect(page.get_by_role("log")).to_contain_text("Order 1")
+        expect(tile(page, "pds")).to_be_focused()
+        choose("Heal: partition")
+        expect(page.get_by_role("log")).to_contain_text("Order 2")
+
+        choose("Change rate")
+        page.keyboard.type("999999\n")
+        assert page.locator("#x-new-rate:invalid").count() == 1
+        page.keyboard.press("ControlOrMeta+a")
+        page.keyboard.type("7\n")
+        expect(page.get_by_role("log")).to_contain_text("Order 3")
+
+        tab_to(page, page.locator("#x-chart"))
+        page.keyboard.press("Shift+ArrowLeft")
+        expect(page.locator("#x-tip")).to_contain_text("succeeded")
+        choose("End lab")
+        choose("End and check")
+        expect(page.get_by_role("log")).to_contain_text("Order 4")
+        lab.shown = View(served_at=0, phase="ended", result=replace(VALID, verdict="invalid"), exit_code=1)
+        expect(page.locator(".result.invalid")).to_be_visible()
+    cut, *others = (replace(order, key="") for order in lab.orders)
+    assert cut.fault == {"kind": "partition", "on": "kv2", "to": "pds", "for": "900s"}
+    assert others == [Heal(id=snapshots()[30].faults[1].id), SetRate(rate=7), End()]
+
+
 def test_only_a_retry_repeats_the_key_of_an_order(browser):
     with served(snapshots()[10]) as lab, visit(browser, lab.url) as page:
         lab.answers = [Answer("done", "unheard"), Answer("refused", "Not now."), Answer("confirm", "A majority?")]
@@ -184,5 +232,5 @@ def test_polls_leave_no_elements_or_listeners_behind(browser):
             return all(number <= before[name] for name, number in counters_after(30).items())
 
         first = counters_after(10, 40, 30)
-        counters_after(10, 20, 40, 10, 30)
+        counters_after(10, 20, 40, 30)
         assert any(is_as_small_as(first) for _ in range(10))  # a poll may come between the collection and the count

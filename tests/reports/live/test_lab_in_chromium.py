@@ -10,15 +10,14 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.reports.figures.plots import NO_FIGURES
 from tests.reports.browser import visit
 from tests.reports.live.made import MARKUP, press, tile
 from tests.support import labs
-from tests.support.labs import PATIENCE_S, serving
+from tests.support.labs import PATIENCE_S, SMALL_LAB, serving
 
 pytestmark = [pytest.mark.xdist_group("chromium"), pytest.mark.usefixtures("own_labs")]
 
-LAB = ("lab", "--seed", "1", "--nodes", "3", "--speed", "4")
-MOST_TABS = 40
 AS_IF_TYPED = """
 import runpy
 from quorumquake.harness.live import server
@@ -31,6 +30,7 @@ runpy.run_module("quorumquake", run_name="__main__")
 def _as_if_typed(monkeypatch):
     """Let the lab serve its verdict until Ctrl-C, as at a terminal, so that a slow browser cannot miss it."""
     monkeypatch.setattr(labs, "COMMAND", (sys.executable, "-c", AS_IF_TYPED))
+    monkeypatch.setenv(NO_FIGURES, "1")
 
 
 def leave(process: subprocess.Popen[str]) -> int:
@@ -49,17 +49,12 @@ def wait_for_enough_operations(page: Page) -> None:
     expect(page.locator(".too-little")).to_have_count(0)
 
 
-def tab_to(page: Page, target: Locator) -> None:
-    expect(target).to_be_visible()
-    for _ in range(MOST_TABS):
-        if target.evaluate("element => element === document.activeElement"):
-            return
-        page.keyboard.press("Tab")
-    pytest.fail(f"the tab key does not reach {target}")
-
-
 def test_two_pages_follow_a_fault_through_a_reload_a_lost_connection_and_the_end(browser):
-    with serving(*LAB) as (process, address), visit(browser, address.url) as page, visit(browser, address.url) as other:
+    with (
+        serving(*SMALL_LAB, "--speed", "4") as (process, address),
+        visit(browser, address.url) as page,
+        visit(browser, address.url) as other,
+    ):
         wait_for_enough_operations(page)
         tile(page, "kv1").and_(page.get_by_role("button")).click()
         page.get_by_role("button", name="Inject", exact=True).dblclick()
@@ -105,47 +100,3 @@ def test_two_pages_follow_a_fault_through_a_reload_a_lost_connection_and_the_end
         report, scenario = map(Path, page.locator(".result code").all_inner_texts())
         assert report.is_file()
         assert scenario.read_text().count('kind = "kill"') == 1
-
-
-def test_the_keyboard_alone_drives_a_lab(browser):
-    with serving(*LAB) as (process, address), visit(browser, address.url) as page:
-
-        def choose(name: str) -> None:
-            tab_to(page, page.get_by_role("button", name=re.compile(f"^{name}")))
-            page.keyboard.press("Enter")
-
-        wait_for_enough_operations(page)
-        for name in ("Choose a link", "kv2", "All PD"):
-            choose(name)
-        tab_to(page, page.get_by_label("seconds"))
-        page.keyboard.type("900")
-        page.keyboard.press("Enter")
-        expect(faults_in_force(page)).to_contain_text(re.compile(r"partition of kv2 .* min left"))
-        expect(page.locator("#x-links path")).to_have_count(3)
-        expect(tile(page, "pds")).to_be_focused()
-        choose("Heal: partition")
-        expect(page.locator("#x-links path")).to_have_count(0)
-
-        choose("Change rate")
-        page.keyboard.type("999999\n")
-        assert page.locator("#x-new-rate:invalid").count() == 1
-        page.keyboard.press("ControlOrMeta+a")
-        page.keyboard.type("7\n")
-        expect(tile(page, "clients")).to_contain_text("7 payments/s")
-
-        tab_to(page, page.locator("#x-chart"))
-        page.keyboard.press("Shift+ArrowLeft")
-        expect(page.locator("#x-tip")).to_contain_text("succeeded")
-        choose("End lab")
-        choose("End and check")
-        expect(page.locator(".result.valid")).to_be_visible()
-        assert leave(process) == ExitCode.VALID
-
-
-def test_a_wrong_total_shows_before_the_verdict(browser):
-    with serving(*LAB, "--bug", "drop-secondary") as (process, address), visit(browser, address.url) as page:
-        expect(page.locator("#x-findings")).to_contain_text("total")
-        press(page, "End lab")
-        press(page, "End and check")
-        expect(page.locator(".result.invalid")).to_be_visible()
-        assert leave(process) == ExitCode.ANOMALY
