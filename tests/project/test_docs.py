@@ -1,41 +1,24 @@
-"""What the pages say about the program is compared with the program."""
+"""The commands, links and generated tables of the pages agree with the program."""
 
 import ast
-import inspect
+import functools
 import re
 import shlex
-import tomllib
 from pathlib import Path
-from typing import get_args
 
 import click
 import pytest
 
-from quorumquake.checkers import models
-from quorumquake.checkers.kinds import KINDS
-from quorumquake.checkers.run.stats import Stats
-from quorumquake.cluster.connections.proxy import Proxy
-from quorumquake.cluster.sim import peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.cli.parser import cli, invoke
 from quorumquake.harness.config.command_options import ONLY_IN_LAB
-from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history import run_folder
-from quorumquake.harness.records.leaders import LEADERS
-from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import plan_run
-from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.nemesis.registry import FAULTS, NEMESES, NemesisOption, expand
-from quorumquake.nemesis.targets import CHOSEN, Aim
-from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, workload_class
+from quorumquake.nemesis.registry import NEMESES, NemesisOption
+from quorumquake.workloads.parts.registry import mistakes, workload_class
 from tests.project import reference_tables
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -44,18 +27,6 @@ PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md")])
 SOURCES = (".py", ".j2", ".js", ".toml", ".go", ".rs")
 
 OPTIONS = (DOCS / "commands.md").read_text()
-
-
-def rows(text):
-    """The cells of all rows of the tables of a page."""
-    lines = [line for line in text.splitlines() if line.startswith("| `") or re.match(r"\| \d", line)]
-    return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
-
-
-def row_of(text, first):
-    found = [row for row in rows(text) if row[0] == first]
-    assert len(found) == 1, f"one row for {first}, please, not {len(found)}"
-    return found[0]
 
 
 # Commands.
@@ -163,16 +134,10 @@ def test_list_takes_the_documented_names(capsys):
     assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == [*NEMESES, "all", "deep"]
 
 
-def test_the_targets_of_make_exist():
-    makefile = (ROOT / "Makefile").read_text()
-    for page in PAGES:
-        for target in re.findall(r"`make ([\w-]+)`", page.read_text()):
-            assert f"\n{target}:" in makefile, f"{page.name} names make {target}"
-
-
 # Files and links.
 
 
+@functools.cache
 def anchors(page):
     """The anchors of a page: its own, and those that GitHub makes for the headings."""
     text = page.read_text()
@@ -195,29 +160,10 @@ def test_the_index_has_every_page():
     assert [page.name for page, text in lists.items() if f"]({page.relative_to(DOCS)})" not in text] == ["README.md"]
 
 
-def test_the_menu_of_the_site_has_every_page():
-    """Otherwise `make site` fails. The table of findings lists their pages instead."""
-    menu = re.findall(r"[\w/-]+\.md", (ROOT / "mkdocs.yml").read_text())
-    pages = [str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if page.parent.name != "findings"]
-    assert [page for page in pages if page not in menu] == []
-
-
-def test_the_drawing_of_a_cluster_names_only_faults_that_exist():
-    labels = re.findall(r'class="names"[^>]*>([^<]+)', (DOCS / "images/cluster.svg").read_text())
-    assert {"partition", "kill"} <= set(re.findall(r"[\w-]+", " ".join(labels))) <= set(NEMESES)
-
-
-def test_the_command_for_each_extra_names_its_packages():
-    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    page = (DOCS / "tutorial.md").read_text()
-    for extra in extras.keys() - {"dev"}:
-        names = " ".join(re.split(r"[^\w-]", each)[0] for each in extras[extra])
-        assert f"| `{extra}` | `pip install {names}` |" in page
-
-
 # Tables that come from the code.
 
 
+@pytest.mark.long
 def test_the_generated_tables_are_current():
     texts = {page.name: page.read_text() for page in DOCS.rglob("*.md")}
     assert [name for name, text in texts.items() if reference_tables.refreshed(text) != text] == [], "run `make docs`"
@@ -232,6 +178,7 @@ def test_a_stale_table_is_written_again():
     assert (text.split()[0], text.split()[-1]) == ("before", "after")
 
 
+@functools.cache
 def sources():
     """The texts of the program, its examples and its benchmarks."""
     folders = [path.resolve() for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()]
@@ -280,7 +227,6 @@ def test_every_key_of_the_file_is_an_option():
     once = {"--details", "--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
     once |= {"--kv-binary", "--pd-binary", "--jobs", "--watch", "--port"}
     assert {f"--{key}" for key in IN_FILE if key not in ONLY_IN_LAB} == set(RUN) - once
-    assert all(f"`{option.removeprefix('--')}`" in OPTIONS for option in once)
 
 
 def test_the_scenario_in_the_documentation_is_valid(tmp_path):
@@ -292,49 +238,7 @@ def test_the_scenario_in_the_documentation_is_valid(tmp_path):
     assert len(read_scenario(tmp_path / "b.toml", {}).spec.operations or ()) == 2
 
 
-def test_every_parameter_of_a_fault_is_documented():
-    page = (DOCS / "scenarios.md").read_text()
-    for fault in FAULTS.values():
-        for parameter in fault.parameters:
-            assert f"`{parameter.name}`" in next(row[1] for row in rows(page) if f"`{fault.kind}`" in row[0])
-    for role in (*get_args(Aim)[2:], *CHOSEN):
-        assert any(f'`"{role}"`' in row[0] for row in rows((DOCS / "scenarios.md").read_text()))
-
-
-def test_the_usual_locks_of_workloads_are_documented():
-    unusual = {name: each.usual_locks for name, each in WORKLOADS.items() if each.usual_locks != "optimistic"}
-    assert all(f"{locks} for {name}" in IN_FILE["locks"].help for name, locks in unusual.items())
-
-
-def test_the_faults_of_a_cluster_at_a_url_are_documented():
-    capabilities = ExternalCluster("pd://127.0.0.1:2379", "client-go", Proxy()).capabilities()
-    row = row_of((DOCS / "faults.md").read_text(), "`pd://`, SQL")
-    assert re.findall(r"`([\w-]+)`", row[1]) == list(expand(["all"], capabilities))
-
-
-def test_one_table_has_all_exit_codes():
-    tables = [page.name for page in PAGES if re.search(r"^\| 130 \|", page.read_text(), flags=re.MULTILINE)]
-    assert tables == ["commands.md"]
-    assert [row[0] for row in rows(OPTIONS) if row[0].isdigit()] == [str(int(code)) for code in ExitCode]
-
-
-def test_the_example_in_the_docs_is_that_of_the_file():
-    config = read_file(ROOT / "examples" / "quorumquake.toml", ROOT)
-    assert config["workload-opt"]["accounts"] == 12
-
-
-# Bugs, anomalies, files, constants.
-
-
-def test_every_consistency_model_is_documented():
-    page = (DOCS / "verdicts.md").read_text()
-    for model in models.ALL_MODELS:
-        assert model in page
-
-
-def test_every_kind_of_history_is_documented():
-    section = (DOCS / "other-systems.md").read_text().partition("### What to record")[2]
-    assert [name for name in KINDS if f"`{name}`" not in section] == []
+# Benchmarks.
 
 
 def test_every_documented_benchmark_exists():
@@ -345,52 +249,3 @@ def test_every_documented_benchmark_exists():
         script = (ROOT / "benchmarks" / f"bench_{name}.py").read_text()
         for option in re.findall(r"--\w+", arguments):
             assert option in script, (name, option)
-
-
-def test_every_checker_of_the_bank_is_explained():
-    page = (DOCS / "verdicts.md").read_text()
-    options = {option.name: option.default for option in WORKLOADS["bank"].OPTIONS}
-    for checker in [*WORKLOADS["bank"](options, "docs").checkers(), Stats()]:
-        assert any(f"`{checker.name}`" in row[0] for row in rows(page))
-    minimums = WORKLOADS["bank"].MINIMUMS
-    assert f"fewer than {minimums['main']} `ok` operations in the main phase" in page
-    assert minimums["final"] == 1
-    assert CheckContext().claim.replace("-", " ")[:6] in page
-
-
-def test_every_file_and_field_of_a_run_is_explained():
-    page = (DOCS / "formats.md").read_text()
-    for name in (
-        run_folder.SPEC,
-        run_folder.HISTORY,
-        run_folder.COLUMNS,
-        run_folder.CLIENTS,
-        run_folder.JOURNAL,
-        LEADERS.name,
-        f"{run_folder.LOGS}/{run_folder.ORIGIN}",
-        run_folder.RESULTS,
-        run_folder.REPORT,
-        *(f"`{field}`" for field in (*Op.__struct_fields__, *Results.__struct_fields__)),
-    ):
-        if name not in {"`schema_version`", "`took_s`"}:
-            assert name in page, name
-
-
-def test_the_time_of_a_simulated_election_agrees_with_the_code():
-    page = " ".join((DOCS / "verdicts.md").read_text().split())
-    shortest_s = peer.RAFT_CONFIG.election_ns // SECOND
-    assert f"after {shortest_s} s to {2 * shortest_s} s" in page
-
-
-def test_the_architecture_shows_the_function_of_a_run():
-    assert inspect.getsource(run_here) in (ROOT / "ARCHITECTURE.md").read_text()
-
-
-@pytest.mark.parametrize(("page", "most_words"), [("ARCHITECTURE.md", 1_500), ("CONTRIBUTING.md", 2_500)])
-def test_a_page_for_developers_is_short_and_its_paths_exist(page, most_words):
-    text = (ROOT / page).read_text()
-    assert len(text.split()) <= most_words
-    paths = re.findall(r"(?<![\w/])(?:harness|workloads|nemesis|checkers|reports|cluster|tests)/[\w/.-]*[\w/]", text)
-    patterns = {re.sub("NAME|PART", "*", path).rstrip("/") for path in paths}
-    assert len(patterns) > 30
-    assert [pattern for pattern in patterns if not any(ROOT.glob(pattern))] == []

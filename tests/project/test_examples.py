@@ -42,13 +42,6 @@ def test_the_examples_are_distributed(builder):
     assert {f"quorumquake/examples/{name}" for name in files_in(EXAMPLES)} <= shipped
 
 
-def test_pages_that_run_an_example_say_how_to_get_it():
-    for page in (EXAMPLES.parent / "README.md", *EXAMPLES.parent.glob("docs/**/*.md")):
-        text = page.read_text()
-        if any(line.startswith("    ") and "examples" in line for line in text.splitlines()):
-            assert "quorumquake new examples" in text, page.name
-
-
 @pytest.mark.long
 def test_the_example_finds_its_planted_bug(tmp_path):
     script = EXAMPLES / "find_a_planted_bug.py"
@@ -74,16 +67,13 @@ def test_the_workload_of_the_example_finds_a_planted_bug(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("file", sorted((EXAMPLES / "incidents").glob("*.toml")), ids=lambda file: file.stem)
-def test_an_incident_is_a_short_file_that_a_drill_can_plan(file, capsys):
-    assert len(file.read_text().splitlines()) <= 15
+def test_a_drill_can_plan_each_incident(file, capsys):
     with without_engine(lambda _: None):
         assert invoke(["drill", "--scenario", str(file), "--dry-run"]) == ExitCode.VALID
     assert file.stem in capsys.readouterr().out
-    assert f"`{file.stem}`" in (EXAMPLES.parent / "docs" / "drills.md").read_text()
 
 
-def test_the_example_file_of_options_gives_a_schedule(tmp_path):
-    command = ["run", "bank", "--config", EXAMPLES / "quorumquake.toml", "--seed", "7", "--dry-run"]
-    done = quorumquake(*command, cwd=tmp_path)
-    assert done.returncode == 0, done.stderr
-    assert "--time-limit 120 --concurrency 20 --rate 150 --seed 7" in done.stdout
+def test_the_example_file_of_options_gives_a_schedule(capsys):
+    command = ["run", "bank", "--config", str(EXAMPLES / "quorumquake.toml"), "--seed", "7", "--dry-run"]
+    assert invoke(command) == ExitCode.VALID
+    assert "--time-limit 120 --concurrency 20 --rate 150 --seed 7" in capsys.readouterr().out

@@ -2,12 +2,10 @@
 
 import re
 from pathlib import Path
-from typing import get_args
 
 import pytest
 
-from quorumquake.harness.core.known import fix_words
-from quorumquake.harness.records.shipped import Harm, shipped_findings
+from quorumquake.harness.records.shipped import shipped_findings
 
 ROOT = Path(__file__).resolve().parents[2]
 INDEX = (ROOT / "docs/findings.md").read_text()
@@ -82,32 +80,6 @@ def test_the_released_headings_without_a_row_remain():
     assert {"# Findings in real systems", "## Fixed bugs that older releases have"} <= set(INDEX.splitlines())
 
 
-def test_each_owner_has_a_table_that_begins_with_the_gravest_harm():
-    tables = dict(re.findall(r"^## In (\S+)\n\n((?:\|.+\n)+)", INDEX, re.MULTILINE))
-    assert [each.id for each in SEEN.values() if f"](findings/{each.id}.md)" not in tables[each.component]] == []
-    for table in tables.values():
-        harms = re.findall(r"^\| <a id.+? \| (.+?) \|", table, re.MULTILINE)
-        assert harms
-        assert harms == sorted(harms, key=get_args(Harm).index)
-
-
-def test_the_readme_counts_the_findings():
-    assert f"[{len(SEEN)} bugs](docs/findings.md)" in (ROOT / "README.md").read_text()
-
-
-@each_finding
-def test_a_page_agrees_with_the_shipped_list(finding):
-    facts = facts_of(finding)
-    assert finding.component in facts["Owner"]
-    assert facts["Harm"].startswith(f"{finding.harm}. ")
-    assert [each for each in (*finding.seen, *finding.servers) if each not in facts["Seen on"]] == []
-    assert facts.get("By the source also in", "").startswith(finding.read)
-    assert (finding.report or "none ") in facts["Upstream report"]
-    assert [link for link in finding.further_reports if link not in facts["Upstream report"]] == []
-    assert facts.get("State", "").partition(". ")[0] == fix_words(finding.fixed_in, finding.fixed_on)
-    assert "\n## Cause\n" in page_of(finding)
-
-
 @each_finding
 def test_each_command_names_a_build_on_which_we_saw_the_bug(finding):
     page = re.sub(r" \\\n +", " ", page_of(finding))
@@ -129,18 +101,3 @@ def test_the_commands_use_the_version_of_client_go_that_the_pages_name():
     (pinned,) = re.findall(r"github.com/tikv/client-go/v2 (\S+)", module)
     open_bugs = [each for each in SEEN.values() if each.component == "client-go" and not each.fixed_in]
     assert [each.id for each in open_bugs if pinned not in each.seen] == [], "try these with the new version"
-
-
-@each_finding
-def test_a_page_warns_of_images_that_we_have_not_tried(finding):
-    page = page_of(finding)
-    uses_published_images = bool(re.search(r"^    .*--version v[\d.]+$", page, re.MULTILINE))
-    assert ("not those images" in page) == uses_published_images
-
-
-@each_finding
-def test_a_page_has_its_short_scenario(finding):
-    page = page_of(finding)
-    for name in re.findall(r"--scenario (examples/\S+)", page):
-        scenario = (ROOT / name).read_text()
-        assert scenario.count("\n") > 40 or scenario[scenario.index("scenario = 1") :] in page

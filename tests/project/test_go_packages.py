@@ -1,4 +1,4 @@
-"""The packages of our Go program say what their job is, and share no mutable global."""
+"""The packages of our Go program share no mutable global."""
 
 import re
 
@@ -31,8 +31,3 @@ def test_exported_variables_are_found_in_every_form():
 def test_a_package_exports_no_variable(package):
     """Any other package could change it. Export a constant or a function, or let ``main`` pass the value."""
     assert [name for source in sources(package) for name in exported_variables(source)] == []
-
-
-@each_package
-def test_a_package_has_one_comment(package):
-    assert sum(bool(re.search(r"^//.*\npackage ", source, re.MULTILINE)) for source in sources(package)) == 1

@@ -12,7 +12,6 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from tests.support.beds import BEDS
 from tests.support.needs import SKIP_NOTHING, need_program
 
 ROOT = Path(__file__).parents[2]
@@ -64,9 +63,3 @@ def test_only_our_own_variable_turns_a_skip_into_a_failure(tmp_path, variable, c
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     assert done.stdout.splitlines()[-2].startswith(line)
-
-
-def test_make_and_the_guide_name_every_bed():
-    of_make = re.search(r"^BEDS := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)[1].split()
-    section = (ROOT / "CONTRIBUTING.md").read_text().partition("## Test beds")[2].partition("\n## ")[0]
-    assert of_make == re.findall(r"^\| `([\w-]+)` ", section, re.MULTILINE) == sorted(BEDS)

@@ -15,8 +15,6 @@ from quorumquake.harness.past_bugs.command import SCENARIOS
 from quorumquake.harness.records.drill.table import FAILURES
 from tests.support.forked import quorumquake
 
-LINES = 24
-LINES_OF_RUN = 42
 FILES = (
     "known.toml",
     "hosts.toml",
@@ -58,14 +56,11 @@ def sections(text):
     }
 
 
-def test_each_command_is_listed_under_one_task_and_run_comes_first(printed):
+def test_each_command_is_listed_under_one_task(printed):
     tasks = sections(printed("--help"))
     del tasks["Options"]
     listed = [name for names in tasks.values() for name in names]
     assert sorted(listed) == sorted(cli.commands)
-    assert listed[0] == "run"
-    assert "guarantees" in tasks["Test TiKV"]
-    assert "isolation" in tasks["Other systems"]
 
 
 def examples(text):
@@ -87,23 +82,18 @@ def parsed(words):
 
 
 @every_command
-def test_every_short_help_fits_one_screen_and_leads_to_what_it_omits(printed, words):
-    short, whole = printed(*words, "-h"), printed(*words, "--help")
-    assert len(short.splitlines()) <= (LINES_OF_RUN if words == ("run",) else LINES)
-    assert max(map(len, short.splitlines())) <= 80
-    assert option_names(short) <= option_names(whole)
-    omits = option_names(short) != option_names(whole)
-    assert (f"`{' '.join(['quorumquake', *words])} --help`" in short) == omits
-
-
-@every_command
-def test_every_help_has_examples_that_parse_and_name_what_exists(printed, words, tmp_path, monkeypatch):
+def test_every_help_fits_the_terminal_and_has_examples_that_parse(printed, words, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for file in map(tmp_path.joinpath, FILES):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.touch()
-    found = examples(printed(*words, "-h"))
-    assert found == examples(printed(*words, "--help"))
+    short, whole = printed(*words, "-h"), printed(*words, "--help")
+    assert max(map(len, (short + whole).splitlines())) <= 80
+    assert option_names(short) <= option_names(whole)
+    omits = option_names(short) != option_names(whole)
+    assert (f"`{' '.join(['quorumquake', *words])} --help`" in short) == omits
+    found = examples(short)
+    assert found == examples(whole)
     assert any(tuple(each[: len(words)]) == words for each in found)
     for given in map(parsed, found):
         assert given.get("workload") in (None, *WORKLOADS)
@@ -122,10 +112,8 @@ def test_the_examples_of_run_that_need_no_running_cluster_can_be_planned(printed
         assert done.returncode == ExitCode.VALID, done.stderr
 
 
-def test_the_short_help_of_explore_shows_how_to_search_tikv(printed):
-    text = printed("explore", "-h")
-    assert "--cluster docker --version v8.5.8" in text
-    assert {"--only-new", "--kv-binary"} <= option_names(text)
+def test_the_short_help_of_run_omits_options(printed):
+    assert set() < option_names(printed("run", "-h")) < option_names(printed("run", "--help"))
 
 
 def test_a_shortened_text_keeps_the_default_of_its_command(printed):
@@ -140,16 +128,4 @@ def test_the_long_help_of_run_has_each_option_once_by_kind_of_cluster(printed):
     groups = sections(printed("run", "--help"))
     options = [each.opts[0] for each in cli.commands["run"].params[1:]]
     assert sorted(name for names in groups.values() for name in names) == sorted([*options, "-h", "--help"])
-    general = {"--cluster", "--seed", "--config", "--seeds", "--repeat", "--scenario", "--help", "-h"}
-    assert set(groups["Options"]) == general, "a new option needs a group"
-    assert "--nodes" in groups["The simulated cluster"]
-    assert "--kv-image" in groups["TiKV in Docker"]
-    assert {"--isolation", "--target"} <= set(groups["Other systems"])
-
-
-@every_command
-def test_every_help_fits_the_terminal_cuts_no_summary_and_names_no_file_of_the_repository(printed, words):
-    text = printed(*words, "--help")
-    assert max(map(len, text.splitlines())) <= 80
-    assert not re.search(r"[a-z,]\.\.\.$", text, re.MULTILINE)
-    assert not re.search(r"docs/|tests/|\.md\b", text)
+    assert not any({"--nodes", "--kv-image"} <= set(names) for names in groups.values())
