@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.cli import guarded, invoke
+from tests.support.check_here import check_here  # noqa: F401 (it applies to all tests of this folder)
 
 HERE = Path(__file__).resolve().parent
 

@@ -104,7 +104,14 @@ def page_of(folder):
 # Runs.
 
 
-@pytest.mark.parametrize("words", [each for each in EXPECTED if each.startswith("check")])
+@pytest.mark.parametrize(
+    "words",
+    [
+        pytest.param(each, marks=[pytest.mark.long] if "--" in each else [])
+        for each in EXPECTED
+        if each.startswith("check")
+    ],
+)
 def test_a_check_keeps_its_exit_code_and_its_json(words):
     """With ``--known``, the JSON says which anomalies each entry that da7d94c7 drafted has accepted."""
     unpack("known")
@@ -116,6 +123,7 @@ def test_a_check_keeps_its_exit_code_and_its_json(words):
 
 
 @pytest.mark.parametrize("run", RUNS)
+@pytest.mark.long
 def test_old_results_name_the_place_and_the_known_bug_without_a_new_check(run):
     folder = unpack(run)
     named, record = RUNS[run]
@@ -125,20 +133,14 @@ def test_old_results_name_the_place_and_the_known_bug_without_a_new_check(run):
     assert all(KNOWN_BUGS.get(run, "") in each for each in (page, advice))
     with zipfile.ZipFile("issue/bug-report.zip") as archive:
         assert f"run/{record}" in archive.namelist()
-
-
-@pytest.mark.parametrize("run", ["storm", "stall"])
-def test_old_results_lead_to_the_log_lines_of_their_store_and_region(run):
-    _, issue = bug_report(unpack(run))
-    assert re.findall(r"peer_id=(\d+)", issue) == ["134"]  # 9001 is of another region, and 9002 on another store
-
-
-def test_old_results_lead_to_the_flushes_of_their_store():
-    _, issue = bug_report(unpack("backups"))
-    assert set(re.findall(r"(kv\d) .*backup steam do flush fail", issue)) == {"kv2"}
+    if run in ("storm", "stall"):
+        assert re.findall(r"peer_id=(\d+)", issue) == ["134"]  # 9001 is of another region, and 9002 on another store
+    if run == "backups":
+        assert set(re.findall(r"(kv\d) .*backup steam do flush fail", issue)) == {"kv2"}
 
 
 @pytest.mark.parametrize("run", RUNS)
+@pytest.mark.long
 def test_entries_that_are_drafted_from_old_results_accept_the_run(run):
     (words,) = (each for each in EXPECTED if each.startswith(f"check {run} --known"))
     draft = call("known", unpack(run)).out

@@ -34,6 +34,7 @@ def test_the_protocol_asks_for_nothing_new():
 
 
 @pytest.mark.parametrize("own", [OnlyTheProtocol, Wrapper, Subclass])
+@pytest.mark.long
 def test_a_run_on_the_cluster_of_a_user_is_valid(own, tmp_path):
     plan = qq.plan_run(qq.make_spec("bank", seed=3, time_limit="10s", nemesis="partition", rate=40, out=str(tmp_path)))
     plan.cluster = own(plan.cluster)

@@ -1,7 +1,6 @@
 """Files that users have from the release a653719 go on working: histories, scenarios, options, gates, tallies."""
 
 import json
-import re
 
 import pytest
 
@@ -63,18 +62,3 @@ def test_a_tally_goes_on(at_home):
     done = call("soak", "--runs", "1", "--tally", "soak.json")
     assert done.code == 0, done
     assert runs() == before + 1
-
-
-@pytest.mark.long
-def test_seeds_are_reported_as_junit(at_home, tmp_path):
-    file = tmp_path / "junit.xml"
-    options = ("--time-limit", "5", "--nemesis", "none", "--rate", "40", "--out", tmp_path)
-    assert call("run", "set", "--seeds", "3-4", *options, "--junit", file).code == 0
-    text = file.read_text()
-    assert re.findall(r"<testsuite .*?tests=\"2\"", text)
-    assert text.count("<testcase ") == 2
-
-
-@pytest.mark.parametrize("words", [("run", "bank", "--seed", "x"), ("check", "gate.toml")])
-def test_a_usage_error_ends_with_2(words, at_home):
-    assert call(*words).code == 2

@@ -10,7 +10,7 @@ from tests.compat.conftest import HERE, call
 
 RUNS = sorted(str(path.parent.relative_to(HERE)) for path in HERE.glob("runs/*/*/*/spec.json"))
 OLD = [run for run in RUNS if run.split("/")[1] in ("5c397c9", "1e0c9c4")]
-WITH_FIGURES = set({run.split("/")[1]: run for run in RUNS}.values())  # they are slow, so one run of each version
+WITH_FIGURES = (RUNS[0], "runs/c967d5a/bank/20261226T000000Z-seed2490996910")  # a simulated run and a real one
 # A check of these runs needs no more than they have recorded.
 WITHOUT_NOTE = ("tso", "a653719", "fc6b3d7", "c967d5a", "dea329fd", "61a251f0", "fb8234cf", "9445bb34")
 

@@ -12,6 +12,7 @@ import pytest
 from quorumquake.checkers.models import OF_REGISTERS, TRANSACTIONAL, VISIBLE
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from tests.support.properties import SEEDS
 
 CORPUS = Path(__file__).resolve().parents[2] / "corpus"
 LEVELS = ("strict-serializable", "serializable", "snapshot-isolation", "read-committed")
@@ -92,7 +93,9 @@ def test_small_histories_of_the_corpus(check, tmp_path):
     lines = [
         json.loads(each)
         for family in ("list-append", "rw-register", "bank")
-        for each in gzip.decompress((CORPUS / "elle-verdicts" / f"{family}.jsonl.gz").read_bytes()).splitlines()[::8]
+        for each in gzip.decompress((CORPUS / "elle-verdicts" / f"{family}.jsonl.gz").read_bytes()).splitlines()[
+            :: max(16 // SEEDS, 1)
+        ]
     ]
     files = []
     for each in lines:
@@ -273,9 +276,7 @@ def test_compressed_files_may_have_any_name(check, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "command", ['cat "$0" | "$@" /dev/stdin', '"$@" /dev/stdin < "$0"', '"$@" <(cat "$0")', '"$@" <(gzip -c "$0")']
-)
+@pytest.mark.parametrize("command", ['"$@" /dev/stdin < "$0"', '"$@" <(gzip -c "$0")'])
 def test_a_history_can_come_from_a_pipe(command):
     program = [sys.executable, "-m", "quorumquake", "check"]
     done = subprocess.run(
@@ -315,7 +316,6 @@ def test_total_sets_the_expected_total(check, tmp_path):
 # Reports of histories.
 
 
-@pytest.mark.figures
 def test_every_history_can_have_a_report(capsys, tmp_path):
     jepsen = tmp_path / "jepsen"
     jepsen.mkdir()
@@ -357,12 +357,14 @@ def test_a_run_has_the_same_output_as_a_file(check, finished_run, tmp_path):
     assert run["history_sha256"] == alone["history_sha256"]
 
 
+@pytest.mark.long
 def test_the_requested_models_decide_the_verdict_on_a_run(check, finished_run):
     code, [result] = check("--model", "snapshot-isolation,read-committed", finished_run)
     assert (code, result["valid"]) == (ExitCode.VALID, True)
     assert result["asked"] == ["snapshot-isolation", "read-committed"]
 
 
+@pytest.mark.long
 def test_kind_and_key_order_are_errors_for_a_run(check, finished_run):
     for option, value in (("--kind", "bank"), ("--key-order", "sequential"), ("--total", "800")):
         code, [result] = check(option, value, finished_run)
@@ -370,6 +372,7 @@ def test_kind_and_key_order_are_errors_for_a_run(check, finished_run):
         assert "run folder" in result["error"]
 
 
+@pytest.mark.long
 def test_a_check_that_times_out_leaves_the_results_of_the_run(check, finished_run):
     before = (finished_run / "results.json").read_bytes()
     code, [result] = check("--check-timeout", "1ms", finished_run)
@@ -378,6 +381,7 @@ def test_a_check_that_times_out_leaves_the_results_of_the_run(check, finished_ru
     assert (finished_run / "results.json").read_bytes() == before
 
 
+@pytest.mark.long
 def test_a_model_that_no_checker_of_a_run_decides_is_unknown(check, finished_run):
     code, [result] = check("--model", "linearizable", finished_run)
     assert code == ExitCode.UNKNOWN

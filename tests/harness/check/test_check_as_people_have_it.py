@@ -104,7 +104,6 @@ def test_it_is_read(check, name):
     assert result["reading"]["assumed"] == assumed
 
 
-@pytest.mark.figures
 def test_the_result_says_what_was_read(tmp_path, capsys):
     file = tmp_path / "file"
     file.write_text(LINES)

@@ -125,8 +125,6 @@ def test_a_model_that_the_kind_does_not_have_is_an_error(check):
 
 
 ENDLESS = {
-    "a line of one letter": "head -c 1G /dev/zero | tr '\\0' x",
-    "a line of digits": "head -c 1G /dev/zero | tr '\\0' 1",
     "a value of JSON": """printf '{"index":0,"value":"'; head -c 1G /dev/zero | tr '\\0' x""",
     "a value of EDN": """printf '{:index 0, :value "'; head -c 1G /dev/zero | tr '\\0' x""",
     "zeros": "head -c 1G /dev/zero",

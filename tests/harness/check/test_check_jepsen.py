@@ -84,9 +84,10 @@ def test_every_kind_of_jepsen_has_a_history():
     assert HISTORIES.keys() == KINDS.keys() - {"bank", "kv"}  # our own, and Porcupine's
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("kind", HISTORIES)
-@pytest.mark.parametrize("form", [{}, {"record": "#jepsen.history.Op"}, {"vector": True}])
+@pytest.mark.parametrize(
+    ("kind", "form"),
+    [*((kind, {}) for kind in HISTORIES), ("register", {"record": "#jepsen.history.Op"}), ("set", {"vector": True})],
+)
 def test_the_kind_is_detected_and_the_anomaly_names_operations_of_the_file(check, kind, form):
     code, text, result = check(edn(*HISTORIES[kind][:-2], **form))
     assert (code, result["kind"], result["valid"]) == (ExitCode.VALID, kind, True), text

@@ -29,7 +29,8 @@ def folder(finished, tmp_path):
     return RunFolder(tmp_path / "run")
 
 
-def test_no_file_is_written_through_a_link(folder, tmp_path, monkeypatch):
+def test_no_file_is_written_through_a_link(tmp_path, monkeypatch):
+    folder = RunFolder(tmp_path)
     monkeypatch.setattr(secrets, "token_hex", lambda _: "guessed")
     victim = tmp_path / "victim"
     victim.write_text("mine")

@@ -310,14 +310,14 @@ def assert_verdict(text: str, columns: str, expected) -> None:
 
 
 @pytest.mark.parametrize("name", ANYWHERE)
-def test_an_oddity_means_the_same_in_a_table(name):
+@pytest.mark.parametrize("form", ["csv", pytest.param("json", marks=pytest.mark.long)])
+def test_an_oddity_means_the_same_in_a_table(name, form):
     calls, columns, expected = ANYWHERE[name]
     rows = [{"status": it["type"], **it, **it.get("done", {})} for it in in_turn(calls)]
     rows = [{name: it for name, it in row.items() if name not in ("type", "asked", "done")} for row in rows]
-    assert_verdict(
-        as_csv([row | {"value": "null"} if row["value"] is None else row for row in rows]), columns, expected
-    )
-    assert_verdict(FORMATS["json"](rows), columns, expected)
+    if form == "csv":
+        rows = [row | {"value": "null"} if row["value"] is None else row for row in rows]
+    assert_verdict(FORMATS[form](rows), columns, expected)
 
 
 @pytest.mark.long
@@ -397,6 +397,7 @@ def test_a_folder_of_jepsen_may_be_compressed(tmp_path):
 
 
 @pytest.mark.parametrize("suffix", ["jsonl", "edn"])
+@pytest.mark.long
 def test_our_own_history_is_known_by_its_content(tmp_path, suffix):
     convert(Source.open(next(RUNS.glob("fc6b3d7/append/*1981976402/history.jsonl.gz"))), str(tmp_path / f"a.{suffix}"))
     results, history = judge_file(tmp_path / f"a.{suffix}")
