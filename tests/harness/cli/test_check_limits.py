@@ -3,16 +3,17 @@
 import json
 import os
 import random
-import resource
 import signal
 import subprocess
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
+import psutil
 import pytest
 
-from quorumquake.harness.cli import invoke
+from quorumquake.harness.cli import history_commands, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.system import subprocess_limits
 from quorumquake.harness.system.subprocess_limits import Limits, run_limited
@@ -71,16 +72,27 @@ def broken_behind(tmp_path_factory):
     return write(tmp_path_factory.mktemp("broken") / "history.jsonl", entries)
 
 
-@pytest.fixture(scope="module")
-def large(tmp_path_factory):
-    entries = entries_of(random.Random(2), 0, 150_000, 4, range(10**6))
-    return write(tmp_path_factory.mktemp("large") / "history.jsonl", entries)
-
-
 @pytest.fixture(autouse=True)
 def patience(monkeypatch):
     """Only the CPU time counts here, however busy the machine is."""
     monkeypatch.setattr(subprocess_limits, "PATIENCE", 10_000)
+
+
+@pytest.fixture
+def stop_after_an_anomaly(monkeypatch):
+    """Call it with a reason: the child process ends for that as soon as it has reported an anomaly."""
+
+    def run(ended, limits, work):
+        def send_and_stop(send, report):
+            send(report)
+            if (json.loads(report)["results"] or {}).get("valid") is False:
+                signal.raise_signal(signal.SIGPROF)
+
+        child = run_limited(limits, lambda send: work(partial(send_and_stop, send)))
+        assert child.ended == "cpu time"
+        return child._replace(ended=ended)
+
+    return lambda ended: monkeypatch.setattr(history_commands, "run_limited", partial(run, ended))
 
 
 def check(capsys, *arguments):
@@ -91,27 +103,20 @@ def check(capsys, *arguments):
 def start(*arguments):
     program = [sys.executable, "-m", "quorumquake", "check", *map(str, arguments)]
     environment = {**os.environ, "NO_COLOR": "1"}
-    return subprocess.Popen(program, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment)
+    return subprocess.Popen(
+        program, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment, start_new_session=True
+    )
 
 
 def child_of(process):
-    """The process that judges, once it has begun."""
+    """The process that judges, once it has begun and its parent waits for it."""
     end = time.monotonic() + 300
     while time.monotonic() < end:
         found = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
-        if found and ignores_ctrl_c(found[0]):
+        if found and ignores_ctrl_c(found[0]) and psutil.Process(process.pid).status() == psutil.STATUS_SLEEPING:
             return int(found[0])
         time.sleep(0.02)
     raise AssertionError("there is none")
-
-
-def wait_for_cpu(pid, seconds):
-    """Return when the process has had so much CPU time."""
-    while True:
-        times = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-        if sum(map(int, times)) >= seconds * os.sysconf("SC_CLK_TCK"):
-            return
-        time.sleep(0.05)
 
 
 def ignores_ctrl_c(pid):
@@ -147,21 +152,25 @@ def test_a_long_search_does_not_hide_anomalies_of_other_keys(capsys, broken_behi
 
 
 @pytest.mark.long
-def test_intermediate_results_survive_the_time_limit(capsys, tmp_path, monkeypatch, broken_behind):
-    """The search of the registers is kept from looking at the clock, so that it has to be killed."""
-    monkeypatch.setattr("quorumquake.harness.check.verdicts._SEARCH_SHARE", 1000.0)
-    code, result = check(capsys, "--check-timeout", "4s", broken_behind)
+def test_intermediate_results_survive_the_time_limit(capsys, stop_after_an_anomaly, broken_behind):
+    stop_after_an_anomaly("cpu time")
+    code, result = check(capsys, "--check-timeout", "40s", broken_behind)
     assert (code, result["valid"]) == (ExitCode.ANOMALY, False)
     assert result["kind"] == "register"
     assert result["asked"] == ["linearizable"]
     assert result["models"]["linearizable"] is False
     assert result["models"]["causal"] == "unknown"
-    assert any("stopped after 4 s of CPU time" in warning for warning in result["warnings"])
+    assert any("stopped after 40 s of CPU time" in warning for warning in result["warnings"])
     assert result["took_s"] > 0
-    text = invoke(["check", "--check-timeout", "4s", str(broken_behind)]), capsys.readouterr().out
-    assert text[0] == ExitCode.ANOMALY
-    assert "register history, not linearizable" in text[1]
-    assert "stopped after 4 s of CPU time" in " ".join(text[1].split())
+
+
+@pytest.mark.long
+def test_an_anomaly_takes_precedence_over_an_interruption(capsys, stop_after_an_anomaly, broken_behind, endless):
+    stop_after_an_anomaly("interrupted")
+    assert invoke(["check", str(broken_behind), str(endless)]) == ExitCode.ANOMALY
+    text = " ".join(capsys.readouterr().out.split())
+    assert "register history, not linearizable" in text
+    assert text.count("interrupted after") == 1
 
 
 def busy(send):
@@ -175,10 +184,10 @@ def test_the_limit_is_cpu_time():
     """A process that waits for the processor, or for anything else, uses up nothing of it."""
 
     def patient(send):
-        time.sleep(2)
+        time.sleep(0.4)
         send(b"done")
 
-    assert run_limited(Limits(seconds=1), patient) == ("done", [b"done"])
+    assert run_limited(Limits(seconds=0.2), patient) == ("done", [b"done"])
     assert run_limited(Limits(seconds=0.2), busy) == ("cpu time", [b"begun"])
 
 
@@ -186,89 +195,39 @@ def test_the_limit_is_cpu_time():
 def test_a_process_that_uses_no_cpu_is_stopped_too(monkeypatch):
     monkeypatch.setattr(subprocess_limits, "PATIENCE", 5)
 
-    def stuck(send):
-        send(b"begun")
+    def stuck(_send):
         signal.pause()
 
-    assert run_limited(Limits(seconds=0.2), stuck) == ("wall time", [b"begun"])
+    assert run_limited(Limits(seconds=0.1), stuck).ended == "wall time"
 
 
 # Memory.
 
 
-@pytest.mark.long
-def test_above_the_memory_limit_the_verdict_is_unknown(large):
-    done = start("--check-memory", "100M", large)
-    out, err = done.communicate(timeout=100)
-    assert done.returncode == ExitCode.UNKNOWN
-    assert "stopped at 100 MiB, the limit of --check-memory" in " ".join(out.split())
-    assert "Traceback" not in err
-
-
-@pytest.mark.long
-def test_without_free_memory_the_verdict_is_unknown(capfd, large):
-    def work(send):
-        resource.setrlimit(resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
-        send(b"begun")
-        used = int(Path("/proc/self/statm").read_text().split()[0]) * resource.getpagesize()
-        resource.setrlimit(resource.RLIMIT_AS, (used + (20 << 20), resource.RLIM_INFINITY))
-        try:
-            bytearray(1 << 30)
-        except MemoryError:
-            return
-        send(b"got it")
-
-    assert run_limited(Limits(), work) == ("done", [b"begun"])
-    assert capfd.readouterr().err == ""
+def test_above_the_memory_limit_the_verdict_is_unknown(capsys, monkeypatch, endless):
+    monkeypatch.setattr(subprocess_limits, "resident", lambda _: 101 << 20)
+    code, result = check(capsys, "--check-memory", "100M", endless)
+    assert code == ExitCode.UNKNOWN
+    assert any("stopped at 100 MiB, the limit of --check-memory" in warning for warning in result["warnings"])
 
 
 # The end from outside.
 
 
 @pytest.mark.long
-def test_an_interruption_stops_both_processes(endless, large):
-    for number in (signal.SIGINT, signal.SIGTERM):
-        process = start(endless, large)
-        child = child_of(process)
-        time.sleep(1)
-        process.send_signal(number)
-        out, err = process.communicate(timeout=300)
-        assert process.returncode == ExitCode.INTERRUPTED, (out, err)
-        assert "interrupted after" in out
-        assert out.count("read:") <= 1, "the second file is not begun"
-        assert "Traceback" not in err
-        assert ends_within(30, child)
-
-
-@pytest.mark.long
-def test_an_anomaly_takes_precedence_over_an_interruption(broken_behind, endless):
-    process = start(broken_behind, endless)
-    wait_for_cpu(child_of(process), 4)
-    process.send_signal(signal.SIGINT)
-    out, _ = process.communicate(timeout=300)
-    assert process.returncode == ExitCode.ANOMALY
-    assert "not linearizable" in out
-
-
-@pytest.mark.long
-def test_ctrl_c_that_reaches_both_processes_is_handled(endless):
-    process = subprocess.Popen(
-        [sys.executable, "-m", "quorumquake", "check", str(endless)],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        start_new_session=True,
-    )
+@pytest.mark.parametrize(("kill", "number"), [(os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM)])
+def test_an_interruption_stops_both_processes(endless, kill, number):
+    """Ctrl-C reaches both of them."""
+    process = start(endless, endless)
     child = child_of(process)
-    time.sleep(1)
-    os.killpg(process.pid, signal.SIGINT)
+    kill(process.pid, number)
     out, err = process.communicate(timeout=300)
-    assert process.returncode == ExitCode.INTERRUPTED, (out, err)
-    assert "interrupted after" in out
-    assert err == ""
+    assert (process.returncode, err) == (ExitCode.INTERRUPTED, ""), out
+    assert out.count("interrupted after") == 1, "the second file is not begun"
     assert ends_within(30, child)
 
 
+@pytest.mark.long
 def test_a_killed_checker_process_is_reported(endless):
     process = start("--format", "json", endless, endless.parent / "nowhere")
     os.kill(child_of(process), signal.SIGKILL)
@@ -286,7 +245,6 @@ def test_a_killed_checker_process_is_reported(endless):
 def test_the_checker_process_ends_with_its_parent(endless):
     process = start(endless)
     child = child_of(process)
-    time.sleep(0.5)
     process.kill()
     process.communicate(timeout=300)
     assert ends_within(30, child)

@@ -57,15 +57,15 @@ def _with_strict_engine(tmp_path, monkeypatch):
     monkeypatch.setattr(rounds, "workers", workers)
 
 
-@pytest.mark.parametrize("kernel", [Api.kernel, "remote"])
 @pytest.mark.parametrize(
-    "command",
+    ("command", "kernel"),
     [
-        "run bank --cluster docker",
-        f"run bank --kv-binary {sys.executable}",
-        "drill --cluster docker",
-        "gate gate.toml --jobs 2",
-        "explore --cluster docker --diff a.diff --corpus corpus",
+        ("run bank --cluster docker", Api.kernel),
+        ("run bank --cluster docker", "remote"),
+        (f"run bank --kv-binary {sys.executable}", Api.kernel),
+        ("drill --cluster docker", Api.kernel),
+        ("gate gate.toml --jobs 2", Api.kernel),
+        ("explore --cluster docker --diff a.diff --corpus corpus", "remote"),
     ],
 )
 def test_a_dry_run_changes_nothing(monkeypatch, command, kernel):

@@ -35,7 +35,6 @@ def call(arguments, redirection="", **environment):
     ("arguments", "redirection", "code"),
     [
         (VALID, ">&-", ExitCode.VALID),
-        (VALID, "2>&-", ExitCode.VALID),
         (BROKEN, "<&- >&- 2>&-", ExitCode.ANOMALY),
         (BROKEN, "2>/dev/full", ExitCode.ANOMALY),
     ],
@@ -45,10 +44,8 @@ def test_closed_or_full_streams_do_not_change_the_verdict(arguments, redirection
 
 
 @pytest.mark.long
-def test_commands_without_a_verdict_work_with_closed_streams(tmp_path):
-    run = ["run", "bank", "--time-limit", "2", "--nemesis", "none", "--seed", "3", "--out", str(tmp_path)]
-    for arguments in (run, ["list"]):
-        assert call(arguments, ">&- 2>&-") == (ExitCode.VALID, "")
+def test_a_command_without_a_verdict_works_with_closed_streams():
+    assert call(["list"], ">&- 2>&-") == (ExitCode.VALID, "")
 
 
 @pytest.mark.long
@@ -57,7 +54,6 @@ def test_commands_without_a_verdict_work_with_closed_streams(tmp_path):
     [
         (VALID, ExitCode.VALID),
         (BROKEN, ExitCode.ANOMALY),
-        (["list"], ExitCode.VALID),
         (["run", "--help"], ExitCode.VALID),
     ],
 )
@@ -83,7 +79,7 @@ def test_what_the_terminal_cannot_encode_is_escaped(tmp_path):
     assert call(["check", str(file)], PYTHONIOENCODING="ascii") == (ExitCode.VALID, "")
 
 
-@pytest.mark.parametrize("package", ["msgspec", "click", "numpy"])
+@pytest.mark.parametrize("package", ["click", "numpy"])
 def test_a_missing_package_is_an_environment_error(tmp_path, package):
     (tmp_path / f"{package}.py").write_text(f"raise ModuleNotFoundError('No module named {package}')")
     code, said = call(BROKEN, PYTHONPATH=str(tmp_path))

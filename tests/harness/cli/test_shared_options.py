@@ -11,12 +11,14 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 
 DOCKER = 'cluster = "docker"\nversion = "v8.5.7"\n'
 OF_A_RUN = 'time-limit = "9m"\nrate = 5\nnemesis = "kill"\nseed = 3\ndeep = true\n'
-OWN = 'cluster = "pd://127.0.0.1:1"\n'
+PD = "pd://127.0.0.1:1"  # a command that could connect gets the address of ``closed_pd`` instead
+OWN = f'cluster = "{PD}"\n'
 
 
 @pytest.fixture(autouse=True)
 def _in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "no-cluster"))
 
 
 @pytest.fixture
@@ -87,17 +89,17 @@ def test_a_binary_gets_the_pd_of_the_file(options_of, monkeypatch):
         (OWN + "raw-cluster = true", "fuzz", "raw keys and transactions"),
         (OWN + "raw-cluster = true", "test-driver --client client-go", "raw keys and transactions"),
         (OWN + "raw-cluster = true", "gate gate.toml", "raw keys and transactions"),
-        ("raw-cluster = true", "doctor --cluster pd://127.0.0.1:1", "raw-cluster"),
+        ("raw-cluster = true", f"doctor --cluster {PD}", "raw-cluster"),
         ("raw-cluster = true", "run --scenario own.toml --dry-run", "raw keys and transactions"),
         ("", "gate gate.toml", r'add cluster = "docker" below the line \[options\]'),
     ],
 )
-def test_the_guards_of_the_file_stop_each_command(text, words, named):
-    Path("quorumquake.toml").write_text(text)
+def test_the_guards_of_the_file_stop_each_command(closed_pd, text, words, named):
+    Path("quorumquake.toml").write_text(text.replace(PD, closed_pd))
     Path("gate.toml").write_text('workloads = ["bank"]\nnemesis = ["none"]')
-    Path("own.toml").write_text(f'scenario = 1\nworkload = "bank"\n{OWN}faults = []')
+    Path("own.toml").write_text(f'scenario = 1\nworkload = "bank"\n{OWN}faults = []'.replace(PD, closed_pd))
     with pytest.raises(UsageError, match=named):
-        invoke(words.split())
+        invoke(words.replace(PD, closed_pd).split())
     assert not Path("runs").exists()
 
 

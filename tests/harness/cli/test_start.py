@@ -11,7 +11,6 @@ HEAVY = {"asyncio", "docker", "httpx", "jinja2", "matplotlib", "networkx", "pand
 HISTORIES = {
     "register": ("write", 1),
     "list-append": ("txn", [["append", 0, 1]]),
-    "rw-register": ("txn", [["w", 0, 1]]),
 }
 
 

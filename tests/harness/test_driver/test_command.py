@@ -128,6 +128,7 @@ HANGS = [
 
 
 @pytest.mark.parametrize("fault", FAULTS + HANGS, ids=lambda fault: fault[0])
+@pytest.mark.long
 def test_a_planted_fault_is_reported_with_its_rule(fault, monkeypatch):
     name, right, wrong, words = fault
     if fault in HANGS:
