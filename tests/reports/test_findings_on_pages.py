@@ -4,7 +4,6 @@ import re
 from pathlib import Path
 
 import msgspec
-import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.fuzz.programs import Violation
@@ -21,7 +20,6 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.explore.page import SearchOverview
-from quorumquake.reports.figures.plots import NO_FIGURES
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_text, render_fuzz
 from quorumquake.reports.index.page import write_index
@@ -35,11 +33,6 @@ from tests.support.programs import carry_out, program_of
 HISTORY = History.from_ops([Op(0, 0, 0, "invoke", "read", None), Op(1, 60 * SECOND, 0, "ok", "read", 1)])
 START = '[FATAL] [lib.rs:480] ["ended"] [backtrace="   0: set_panic_hook\\n   1: <ScanExecutor<raft'
 PLACE = " [location=scan_executor.rs:200]"
-
-
-@pytest.fixture(autouse=True)
-def _no_figures(monkeypatch):
-    monkeypatch.setenv(NO_FIGURES, "1")
 
 
 def crashed(*ends):

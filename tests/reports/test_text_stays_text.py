@@ -112,6 +112,7 @@ def test_a_page_keeps_its_colours(capsys, monkeypatch):
     assert capsys.readouterr().out == page + "\n"
 
 
+@pytest.mark.figures
 def test_a_name_in_a_figure():
     name = '$a^$ <b> url(#x) id="'
     figure = plots.figure_of("name", "title", [1.0], lambda axes: axes.text(0, 0, name))

@@ -76,8 +76,8 @@ def plant_markers(folder, outside):
 
 @pytest.mark.long
 @pytest.mark.parametrize(("words", "details"), [([], set()), (["--with-cluster-details"], DETAILS)])
-def test_secrets_always_stay_out_and_a_users_cluster_unless_asked(tmp_path, words, details):
-    folder = invalid_run_on_users_cluster(tmp_path).folder
+def test_secrets_always_stay_out_and_a_users_cluster_unless_asked(copy_of_invalid_run, tmp_path, words, details):
+    folder = copy_of_invalid_run(tmp_path / "run")
     plant_markers(folder, tmp_path / "outside")
     assert bug_report(folder, *words) == 0
     text, files = published(folder)
@@ -102,8 +102,8 @@ def test_a_long_run_gives_its_first_invalid_epochs(tmp_path):
     assert "start_ts" in text
 
 
-def test_a_damaged_history_costs_only_its_part_and_a_run_without_a_finding_is_refused(tmp_path):
-    folder = invalid_run_on_users_cluster(tmp_path).folder
+def test_a_damaged_history_costs_only_its_part_and_a_run_without_a_finding_is_refused(copy_of_invalid_run, tmp_path):
+    folder = copy_of_invalid_run(tmp_path / "run")
     folder.history.write_text("{\n")
     assert bug_report(folder) == 0
     assert "history.jsonl: it is damaged" in published(folder)[0]
@@ -131,6 +131,7 @@ def test_a_secret_goes_and_its_surroundings_stay(text):
     assert "kept" in without_secrets(text)
 
 
+@pytest.mark.long
 def test_hostile_text_of_any_length_stays_in_code_blocks_and_within_the_limit():
     lines = ["@x #1 é", "````", "`" * 9, "\n````\n@x", "</details>@x"] * 300
     story = Story(0, "@x", "@x", observed=lines, inferred=lines, missing=lines, crash=Crash("@x", "@x", lines))

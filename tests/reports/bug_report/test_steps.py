@@ -15,7 +15,7 @@ from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.reports.bug_report.facts import PROMISES, expectation
 from quorumquake.reports.bug_report.steps import program_notes
 from quorumquake.reports.words.verdicts import ANOMALIES
-from tests.support.relabelled_runs import edit_json, invalid_run_on_users_cluster
+from tests.support.relabelled_runs import edit_json
 
 SERVERS = {
     "pd": 1,
@@ -33,16 +33,11 @@ IMAGES, OWN_CLUSTER, RELAY = (
 )
 
 
-@pytest.fixture(scope="module")
-def stored(tmp_path_factory):
-    folder = invalid_run_on_users_cluster(tmp_path_factory.mktemp("run")).folder
+@pytest.fixture
+def folder(copy_of_invalid_run, tmp_path):
+    folder = copy_of_invalid_run(tmp_path / "gate" / "bank" / "failed")
     folder.history.write_text("{\n")  # saves the time for report.html
     return folder
-
-
-@pytest.fixture
-def folder(stored, tmp_path):
-    return RunFolder(shutil.copytree(stored.path, tmp_path / "gate" / "bank" / "failed"))
 
 
 def issue_of(folder):
@@ -86,7 +81,7 @@ def test_the_steps_of_a_program_explain_private_images():
 
 @pytest.mark.parametrize(("comments", "is_inline"), [(0, True), (300, False)])
 def test_the_commands_find_the_scenario_and_a_short_one_is_inline(folder, tmp_path, monkeypatch, comments, is_inline):
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")  # no engine; a missing Unix socket would leak
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
     scenario = 'scenario = 1\nworkload = "bank"\ncluster = "docker"\nfaults = []\n'
     folder.scenario.write_text(scenario + "# a comment\n" * comments)
     edit_json(folder.spec, **IN_DOCKER, faults=[])

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from quorumquake.harness.cli import guarded, invoke
-from tests.support.relabelled_runs import USERS_CLUSTER, edit_json, invalid_run_on_users_cluster
+from tests.support.relabelled_runs import USERS_CLUSTER, edit_json
 
 NODES = {"alpha": "pd.invalid:2379", "pd7": "kv.invalid:20160", "beta": "other.invalid:1"}
 CLUSTER = USERS_CLUSTER["description"] | {"pd": ["pd.invalid:2379"], "nodes": NODES}
@@ -25,8 +25,8 @@ def crash(node, name="server-crash"):
 
 
 @pytest.fixture(scope="module")
-def stored(tmp_path_factory):
-    folder = invalid_run_on_users_cluster(tmp_path_factory.mktemp("run")).folder
+def stored(copy_of_invalid_run, tmp_path_factory):
+    folder = copy_of_invalid_run(tmp_path_factory.mktemp("stored") / "run")
     folder.history.write_text("{\n")  # saves the time for report.html
     return folder, json.loads(folder.spec.read_text()) | {"description": CLUSTER, "change_feed": False}
 

@@ -15,6 +15,7 @@ TOO_WIDE = """() => [document.documentElement, ...document.querySelectorAll('.dr
     .filter(element => element.scrollWidth > element.clientWidth + 1).map(element => element.innerText.slice(0, 40))"""
 
 
+@pytest.mark.figures
 def test_a_row_opens_and_the_table_fits_a_phone_and_a_sheet(tmp_path):
     path = tmp_path / "drill.html"
     write_drill_page(result([every_state(), every_state(2), every_state(-3)], ExitCode.ANOMALY), path)

@@ -35,11 +35,6 @@ from tests.support.properties import examples
 HOSTILE = '"><img src=x onerror=alert(1)>\x1b[2J\n'
 
 
-@pytest.fixture(autouse=True)
-def _without_figures(monkeypatch):
-    monkeypatch.setenv(plots.NO_FIGURES, "1")
-
-
 ROWS = [*default_rows(), "upgrade"]
 
 

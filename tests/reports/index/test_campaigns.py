@@ -13,7 +13,6 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.figures.plots import NO_FIGURES
 from quorumquake.reports.gate.result import GATES, SUFFIX, GateEntry, GateResult
 from tests.reports import made
 from tests.reports.drill import made as made_drills
@@ -66,7 +65,6 @@ def test_the_index_counts_the_runs_of_a_gate_once(tmp_path):
 @pytest.mark.long
 def test_the_index_that_a_red_gate_names_is_red(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv(NO_FIGURES, "1")
     runs = 'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1"\nlimits = ["p99 < 1ms"]'
     (tmp_path / "gate.toml").write_text(f'{runs}\n[options]\ncluster = "sim"\ntime-limit = "3s"')
     assert invoke(["gate", "gate.toml"]) == ExitCode.ANOMALY

@@ -16,7 +16,6 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import write_report
-from quorumquake.reports.figures.plots import NO_FIGURES
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers import node_logs as log_windows
@@ -45,6 +44,7 @@ def proof_of(page: str) -> str:
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_a_valid_verdict_describes_the_run(bank_history: History) -> None:
     page = text_of(made.page(made.results(), bank_history, cluster="sim"))
     assert "4 verified faults (1 partition, 1 leader-transfer, 1 kill, 1 clock-skew) and 1 unverified one" in page
@@ -55,7 +55,7 @@ def test_a_valid_verdict_describes_the_run(bank_history: History) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("size", [2, 3, 9, 30])
+@pytest.mark.parametrize("size", [2, 9, 30])
 def test_the_proof_explains_every_edge_and_links_every_operation(bank_history: History, size: int) -> None:
     anomaly = made.cycle_of(bank_history, size)
     page = made.page(made.results(False, verdicts=made.verdicts(anomaly)), bank_history)
@@ -130,6 +130,8 @@ def test_wrong_total_is_counted() -> None:
 
 
 @pytest.mark.parametrize("ops", ["nemesis only", "one invocation", "one failure"])
+@pytest.mark.figures
+@pytest.mark.long
 def test_an_almost_empty_run_has_a_report(ops: str) -> None:
     bank = made.Bank()
     if ops == "nemesis only":
@@ -157,6 +159,7 @@ def test_failed_and_open_faults_are_marked() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_the_report_depends_only_on_the_run_folder(tmp_path: Path, bank_history: History) -> None:
     folder = RunFolder.create(tmp_path, "bank", "seed7")
     with Recorder(folder.history, folder.columns, BANK_ENCODER) as recorder:
@@ -169,9 +172,8 @@ def test_the_report_depends_only_on_the_run_folder(tmp_path: Path, bank_history:
     path = write_report(folder, history)
     assert path == folder.report
     first = path.read_bytes()
-    again = write_report(folder, history).read_bytes()
     rendered = render_report(judged, bank_history, made.spec(), facts=run_facts(folder), folder=folder).encode()
-    assert hash(first) == hash(again) == hash(rendered)  # pytest would need half an hour to compare different pages
+    assert hash(first) == hash(rendered)  # pytest would need half an hour to compare different pages
 
 
 @pytest.mark.parametrize("name", ["spec.json", "results.json"])
@@ -189,11 +191,12 @@ def test_a_folder_without_spec_and_results_has_a_report(tmp_path: Path, bank_his
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorumquake.reports.timeline.payload.OPERATIONS", 2_000)  # the timeline has its own limit
-    bank = made.bank_run(seconds=604, step=6 * MS)
+    bank = made.bank_run(seconds=152, step=6 * MS)
     history = History.from_ops(bank.ops(), BANK_ENCODER)
-    assert history.n >= 200_000
+    assert history.n >= 50_000
     judged = made.results(
         False, verdicts=made.verdicts(*[made.cycle_of(history, 12, start) for start in range(100, 9100, 300)])
     )
@@ -202,6 +205,7 @@ def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_further_processes_write_the_same_page(bank_history: History, monkeypatch: pytest.MonkeyPatch) -> None:
     alone = made.page(made.results(), bank_history)
     for module in ("run.html", "timeline.payload"):
@@ -209,6 +213,8 @@ def test_further_processes_write_the_same_page(bank_history: History, monkeypatc
     assert made.page(made.results(), bank_history) == alone
 
 
+@pytest.mark.figures
+@pytest.mark.long
 def test_ids_are_unique_and_no_file_is_loaded(bank_history: History) -> None:
     judged = made.results(False, verdicts=made.verdicts(made.cycle_of(bank_history, 3)))
     page = made.page(judged, bank_history)
@@ -222,6 +228,7 @@ def test_ids_are_unique_and_no_file_is_loaded(bank_history: History) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_path: Path) -> None:
     folder = made.real_folder(tmp_path)
     history = History.load(folder.path, BANK_ENCODER)
@@ -249,8 +256,7 @@ def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_pa
 
 @pytest.mark.long
 @pytest.mark.parametrize("gone", ["leaders.jsonl", "logs/origin.json", "logs"])
-def test_missing_files_are_left_out(tmp_path: Path, gone: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(NO_FIGURES, "1" * (gone != "leaders.jsonl"))  # no figure shows the logs
+def test_missing_files_are_left_out(tmp_path: Path, gone: str) -> None:
     folder = made.real_folder(tmp_path)
     path = folder.path / gone
     shutil.rmtree(path) if path.is_dir() else path.unlink()

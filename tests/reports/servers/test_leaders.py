@@ -3,6 +3,7 @@ from pathlib import Path
 
 import hypothesis.strategies as st
 import msgspec
+import pytest
 from hypothesis import given, settings
 
 from quorumquake.harness.core.time import SECOND
@@ -74,6 +75,7 @@ def test_malformed_lines_are_skipped(tmp_path: Path) -> None:
     assert read_leaders(RunFolder(tmp_path)) == [], "a named pipe must not block"
 
 
+@pytest.mark.figures
 def test_leaders_beyond_the_figure_are_counted() -> None:
     rows = {f"region {n}": [Term("<b>&$x$</b>", 0, None)] for n in range(40)}
     figure, left_out = leader_figure({"pd": [Term("pd1", 0, None)], **rows}, [], 10 * SECOND)

@@ -24,7 +24,6 @@ from quorumquake.harness.records.stalls.probes import Attempt
 from quorumquake.harness.run import run as whole_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
-from quorumquake.reports.figures.plots import NO_FIGURES
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.run.screen import run_screen
 from quorumquake.reports.run.story import build_story
@@ -36,11 +35,6 @@ pytestmark = pytest.mark.usefixtures("nonsense")
 LOG = Path(__file__).with_name("blocked-replica.log").read_text()
 ORIGIN = dt.datetime(2027, 1, 4, 5, 3, 55, tzinfo=dt.UTC)
 HISTORY = History.from_ops(made.bank_run(seconds=3).ops(), PlainEncoder())  # it ends long before the stall
-
-
-@pytest.fixture(autouse=True)
-def _no_figures(monkeypatch):
-    monkeypatch.setenv(NO_FIGURES, "1")
 
 
 def stall(kind="replica", start_s=111, node="kv1"):

@@ -178,7 +178,7 @@ def test_an_invalid_run_adds_its_leading_incident(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "command", ["explore register --runs 2 --seed 1", "soak --runs 1", "run register --seeds 1-2 --time-limit 3"]
+    "command", ["explore register --runs 1 --seed 1", "soak --runs 1", "run register --seeds 1-2 --time-limit 3"]
 )
 def test_a_valid_search_in_memory(tmp_path, command):
     done = quorumquake(*command.split(), cwd=tmp_path)

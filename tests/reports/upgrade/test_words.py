@@ -1,5 +1,6 @@
 """A rolling upgrade in the report: what each step cost, and between which steps an anomaly appeared."""
 
+import functools
 import json
 import re
 from typing import Any
@@ -36,6 +37,7 @@ def upgrade(
     bank.add(end * SECOND, "nemesis", "info", "upgrade", {**plan, "targets": [node], "evidence": evidence}, error)
 
 
+@functools.cache
 def upgraded_bank(error: str | None = None, **of_kv1: Any) -> History:
     """A run of 40 s. Operations take five times as long in the steps; from 16 to 18 s none succeeds."""
     bank = made.Bank()

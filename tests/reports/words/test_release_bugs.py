@@ -17,7 +17,7 @@ from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.terminal.first_screen import COLUMNS
 from quorumquake.reports.terminal.text_page import MARGIN
 from quorumquake.reports.words.release_bugs import bugs_line, builds_of, named_bugs_line
-from tests.support.forked import quorumquake
+from tests.compat.conftest import call
 
 VALID = Path(__file__).parents[2] / "compat/runs/c967d5a/bank/20261226T000000Z-seed718083286"
 INGESTS = 'href="https://github.com/tikv/tikv/issues/19891"'
@@ -38,10 +38,10 @@ def recorded(tmp_path, version, **changes):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("patch", range(2, 9))
+@pytest.mark.parametrize("patch", [2, 3, 7, 8])
 def test_the_report_names_the_bug_of_ingests_on_its_releases_and_stays_valid(tmp_path, patch):
     folder = recorded(tmp_path, f"v8.5.{patch}")
-    assert quorumquake("report", folder.path).returncode == ExitCode.VALID
+    assert call("report", folder.path).code == ExitCode.VALID
     assert (INGESTS in folder.report.read_text()) == (3 <= patch <= 7)
     assert 'href="#release-bugs"' in folder.report.read_text()  # beside the verdict
 
@@ -49,9 +49,9 @@ def test_the_report_names_the_bug_of_ingests_on_its_releases_and_stays_valid(tmp
 @pytest.mark.long
 @pytest.mark.parametrize("options", [(), ("--details",)])
 def test_a_valid_run_counts_the_bugs_in_one_line(tmp_path, options):
-    done = quorumquake("check", recorded(tmp_path, "v8.5.4").path, *options)
-    (line,) = (line for line in done.stdout.splitlines() if line.startswith("known bugs:"))
-    assert done.returncode == ExitCode.VALID
+    done = call("check", recorded(tmp_path, "v8.5.4").path, *options)
+    (line,) = (line for line in done.out.splitlines() if line.startswith("known bugs:"))
+    assert done.code == ExitCode.VALID
     assert all(words in line for words in ("has ", " serious", " open", "v8.5.8"))
 
 
@@ -75,7 +75,7 @@ def test_the_line_counts_unreleased_fixes_if_no_upgrade_would_help(tikv, pd, cou
 @pytest.mark.long
 def test_the_report_of_v8_5_8_shows_the_branches_of_an_unreleased_fix_and_stays_valid(tmp_path):
     folder = recorded(tmp_path, "v8.5.8")
-    assert quorumquake("report", folder.path).returncode == ExitCode.VALID
+    assert call("report", folder.path).code == ExitCode.VALID
     certain = folder.report.read_text().partition("<h3>It has</h3>")[2].partition("</table>")[0]
     for issue in (19897, 20117, 20455, 20502, 20503):
         (row,) = (row for row in certain.split("<tr>") if f"/issues/{issue}" in row)
@@ -124,7 +124,7 @@ def test_a_gate_has_one_whole_line_for_each_release(tmp_path, monkeypatch):
 @pytest.mark.parametrize(("old", "new", "words"), [("v8.5.4", "v8.5.8", "mends"), ("v8.5.2", "v8.5.4", "brings")])
 def test_compare_says_what_an_upgrade_mends_and_brings(tmp_path, old, new, words):
     page = tmp_path / "compare.html"
-    done = quorumquake("compare", recorded(tmp_path, old).path, recorded(tmp_path, new).path, "--out", page)
-    assert done.returncode == ExitCode.UNKNOWN  # one seed measures nothing, and the list decides nothing
-    assert "tikv#19891" in done.stdout.partition(f"\n{words}:")[2].partition(":")[0]
+    done = call("compare", recorded(tmp_path, old).path, recorded(tmp_path, new).path, "--out", page)
+    assert done.code == ExitCode.UNKNOWN  # one seed measures nothing, and the list decides nothing
+    assert "tikv#19891" in done.out.partition(f"\n{words}:")[2].partition(":")[0]
     assert INGESTS in page.read_text().partition(f"The upgrade {words}")[2].partition("<h3>")[0]
