@@ -1,4 +1,7 @@
-"""Each page of the manual, followed to the letter in an empty folder, as far as it needs no real server.
+"""The pages of the manual, followed in an empty folder, as far as they need no real server.
+
+The runs of each page are planned. Some pages are followed to the letter, and all of them with QUORUMQUAKE_SEEDS=2.
+test_docs.py parses every command.
 
 tests/support/manual.py says how a page is read. tests/servers/docker/test_tutorial.py has a step in Docker.
 """
@@ -15,6 +18,7 @@ from tests.support import manual
 from tests.support.forked import quorumquake
 from tests.support.labs import serving
 from tests.support.manual import Block, Command
+from tests.support.properties import SEEDS
 
 LIMIT_S = 600
 
@@ -29,6 +33,7 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
+FOLLOWED = PAGES if SEEDS > 1 else ["formats.md", "python.md", "tutorial.md"]
 
 
 def apply(diff: str, path: Path) -> None:
@@ -60,7 +65,7 @@ def starts_lab(command: Command) -> bool:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("page", FOLLOWED)
 def test_a_page_works_as_written(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (runtime := tmp_path / "runtime").mkdir(0o700)
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(runtime))  # other tests must not find this lab
@@ -86,9 +91,18 @@ def test_a_page_works_as_written(page: str, tmp_path: Path, monkeypatch: pytest.
                 run_program(step.text, tmp_path)
 
 
-def test_the_pages_of_the_first_jobs_are_followed() -> None:
-    jobs = {"tutorial.md", "gate.md", "drills.md", "lab.md", "write-a-workload.md", "invalid-run.md", "python.md"}
-    assert jobs <= set(PAGES)
+@pytest.mark.long
+@pytest.mark.parametrize("page", PAGES)
+def test_the_runs_of_a_page_can_be_planned(page: str, tmp_path: Path) -> None:
+    for step in manual.steps(page):
+        if isinstance(step, Block):
+            if step.file and step.language != "diff":
+                (tmp_path / step.file).write_text(step.text)
+            if is_program(step):
+                compile(step.text, page, "exec")
+        elif step.can_run_alone and step.words[0] in ("new", "run", "drill", "gate") and "runs/" not in step.line:
+            done = quorumquake(*step.words, *(["--dry-run"] if step.words[0] != "new" else []), cwd=tmp_path)
+            assert done.returncode == 0, f"{step.line}\n{done.stdout}{done.stderr}"
 
 
 @pytest.mark.parametrize("page", PAGES)

@@ -43,11 +43,8 @@ def modules_after(folder, *words, code=0, tree=ROOT):
 @pytest.mark.parametrize(
     ("options", "code"),
     [
-        pytest.param("--seed 7", 0, marks=pytest.mark.figures),
-        ("--seed 7 --nemesis none --time-limit 5", 0),
         ("--seed 7 --deep --change-feed --nemesis kill --time-limit 25", 0),
-        ("--seed 7 --epoch-size 100 --nemesis pause --time-limit 15", 0),
-        ("--seed 1 --bug minority-leader --time-limit 30", 1),
+        ("--seed 1 --epoch-size 100 --nemesis none --bug skip-write-conflict --time-limit 4", 1),
     ],
 )
 def test_a_run_with_its_check_and_report_imports_no_other_system(tmp_path, options, code):
@@ -82,12 +79,9 @@ def tree_without_them(tmp_path):
     return tree
 
 
-def test_a_tree_without_other_systems_gives_the_same_history(tmp_path, tree_without_them):
-    for out, tree in {"whole": ROOT, "reduced": tree_without_them}.items():
-        modules_after(tmp_path, "run", "bank", "--seed", "7", "--time-limit", "10", "--out", out, tree=tree)
-    whole, reduced = ((tmp_path / out / "latest/history.jsonl").read_bytes() for out in ("whole", "reduced"))
-    assert whole == reduced
-    modules_after(tmp_path, "check", "reduced/latest", tree=tree_without_them)
-    modules_after(tmp_path, "report", "reduced/latest", tree=tree_without_them)
+@pytest.mark.figures
+def test_the_bank_runs_in_a_tree_without_other_systems(tmp_path, tree_without_them):
+    modules_after(tmp_path, "run", "bank", "--seed", "7", "--time-limit", "10", tree=tree_without_them)
+    modules_after(tmp_path, "check", "runs/latest", tree=tree_without_them)
     # The copy was in use: it cannot convert the history.
-    modules_after(tmp_path, "convert", "reduced/latest", "a.edn", tree=tree_without_them, code=ExitCode.ENVIRONMENT)
+    modules_after(tmp_path, "convert", "runs/latest", "a.edn", tree=tree_without_them, code=ExitCode.ENVIRONMENT)

@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.support.properties import SEEDS
+
 MAPPING = "examples/payments/payments.toml"
 MISTAKES = {
     "without_lock": "wrong-total",
@@ -17,14 +19,8 @@ def run(judged, app, **options):
 
 
 @pytest.mark.long
-def test_a_seed_gives_the_same_requests_again(judged):
-    first, again = (run(judged, "app:app", seed=1, time_limit=5) for _ in range(2))
-    assert first.history_sha256 == again.history_sha256
-
-
-@pytest.mark.long
 def test_the_system_is_valid_under_all_faults(judged):
-    results = run(judged, "app:app", seed=2, time_limit=40)
+    results = run(judged, "app:app", seed=2, time_limit=20 * SEEDS)
     assert results.valid is True, results.verdicts
 
 

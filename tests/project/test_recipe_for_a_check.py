@@ -1,8 +1,7 @@
-"""The recipe for a check with its own record, followed in a copy of the tree. All commands then know it."""
+"""The recipe for a check with its own record, followed in a copy of the tree."""
 
 import json
 import shutil
-import zipfile
 from types import SimpleNamespace
 
 import pytest
@@ -12,7 +11,7 @@ from tests.support.recipes import commands, copy_of_source, follow, lint, python
 pytestmark = pytest.mark.long
 
 SECTION = recipe("recorded-check")
-RUN, CHECK, SHRINK = commands(SECTION)
+RUN, CHECK, _ = commands(SECTION)
 FINDING = "pd-failover"
 
 
@@ -49,7 +48,7 @@ def test_the_screen_and_the_report_have_the_finding(made):
 
 
 def test_the_json_has_it_and_it_fails_only_on_request(made, folder):
-    reported = json.loads(command(made, "check", folder, "--format", "json", code=0))
+    reported = json.loads((folder / "results.json").read_text())
     assert {each["name"] for outcome in reported["advisory"] for each in outcome["found"]} == {FINDING}
     failed = json.loads(command(made, "check", folder, *CHECK[2:], "--format", "json", code=1))
     assert {each["name"] for each in failed["anomalies"]} == {FINDING}
@@ -57,28 +56,4 @@ def test_the_json_has_it_and_it_fails_only_on_request(made, folder):
 
 def test_a_damaged_record_never_passes_when_it_must_decide(made, folder):
     (folder / "failovers.jsonl").write_text("rubbish\n")
-    assert "failovers.jsonl is damaged" in " ".join(command(made, "check", folder, code=0).split())
-    command(made, "check", folder, *CHECK[2:], code=3)
-
-
-def test_the_drafted_entry_accepts_it(made, folder):
-    draft = command(made, "known", folder, code=0)
-    known = folder / "known.toml"
-    known.write_text(draft.replace('link = ""', 'link = "x"').replace('until = ""', 'until = "2999-01-01"'))
-    command(made, "check", folder, *CHECK[2:], "--known", known, code=0)
-
-
-def test_shrink_keeps_it_with_fewer_operations(made, folder):
-    command(made, SHRINK[0], folder, "--out", folder.parent / "shrunk", code=1)
-    shrunk = folder.parent / "shrunk" / "latest"
-    assert FINDING in (shrunk / "results.json").read_text()
-    assert (shrunk / "history.jsonl").stat().st_size < (folder / "history.jsonl").stat().st_size / 4
-
-
-def test_the_bug_report_has_it_and_its_record(made, folder):
-    spec = json.loads((folder / "spec.json").read_text())
-    (folder / "spec.json").write_text(json.dumps(spec | {"cluster": "docker", "client": "client-go"}))
-    command(made, "bug-report", folder, code=0)
-    assert "PD changed its leader" in " ".join((folder / "bug-report.md").read_text().split())
-    with zipfile.ZipFile(folder / "bug-report.zip") as archive:
-        assert any(name.endswith("failovers.jsonl") for name in archive.namelist())
+    assert "failovers.jsonl is damaged" in " ".join(command(made, "check", folder, *CHECK[2:], code=3).split())

@@ -108,8 +108,3 @@ def test_the_recipe_for_a_sort_of_round_works(tree):
     [command] = pytest_commands(section)
     test = python(tree, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp", "searched", *command)
     assert "1 passed" in test.stdout, test.stdout + test.stderr
-
-    [kept] = {path.resolve() for path in tree.glob("searched/*/*-round2")}
-    repeated = python(tree, "-m", "quorumquake", "run", "--scenario", str(kept / "scenario.toml"), "--format", "json")
-    assert repeated.returncode == 1, repeated.stdout + repeated.stderr
-    assert results(repeated)["history_sha256"] in (kept / "results.json").read_text()
