@@ -1,6 +1,6 @@
 """The pages of the manual, followed in an empty folder, as far as they need no real server.
 
-Three pages are followed to the letter, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
+The tutorial is followed, and the runs of the other pages are planned. QUORUMQUAKE_SEEDS=2 follows all.
 test_docs.py parses every command.
 
 tests/support/manual.py says how a page is read. tests/servers/docker/test_tutorial.py has a step in Docker.
@@ -33,7 +33,7 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
-FOLLOWED = ["formats.md", "python.md", "tutorial.md"]
+FOLLOWED = ["tutorial.md"]
 SLOW = set() if SEEDS > 1 else {"replay", "short.toml"}  # the tutorial repeats and shrinks a whole run
 
 

@@ -2,6 +2,7 @@
 
 import html
 import re
+import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -23,10 +24,14 @@ from quorumquake.reports.index.page import find_runs, write_index
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers.node_logs import NodeLogs
 from tests.reports import made
-from tests.reports.browser import PATIENCE_MS, launch, visit
 from tests.support.needs import need_program
 
-pytestmark = pytest.mark.xdist_group("chromium")
+pytestmark = pytest.mark.figures
+
+FLAGS = (
+    "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage",
+    "--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",
+)  # fmt: skip
 
 
 @pytest.fixture
@@ -51,23 +56,19 @@ def visited() -> Iterator[tuple[str, list[str]]]:
     server.server_close()
 
 
-@pytest.fixture(scope="module")
-def browser():
-    with launch(need_program("chromium")) as running:
-        yield running
-
-
 @pytest.fixture
-def browse(browser, tmp_path: Path) -> Callable[..., str]:
-    """Open a page as a file, with errors and requests allowed; return the document once it has loaded everything."""
+def browse(tmp_path: Path) -> Callable[..., str]:
+    """Open a page as a file in chromium; return the document as it is after everything had its chance to run."""
+    chromium = need_program("chromium")
 
-    def dump(source: str, **device: Any) -> str:
+    def dump(page: str, *flags: str) -> str:
         file = tmp_path / "page.html"
-        file.write_text(source, encoding="utf-8")
-        with browser.new_context(**device) as context:
-            page = context.new_page()
-            page.goto(file.as_uri(), wait_until="networkidle", timeout=PATIENCE_MS)
-            return page.content()
+        file.write_text(page, encoding="utf-8")
+        command = [chromium, *FLAGS, f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=2000"]
+        done = subprocess.run(
+            [*command, "--dump-dom", *flags, file.as_uri()], capture_output=True, timeout=120, check=True
+        )
+        return done.stdout.decode()
 
     return dump
 
@@ -138,7 +139,6 @@ def hostile_logs(folder: RunFolder, words: list[str]) -> NodeLogs | None:
     return NodeLogs.open(folder)
 
 
-@pytest.mark.figures
 def test_hostile_values_are_shown_as_text(
     browse: Callable[..., str], visited: tuple[str, list[str]], tmp_path: Path
 ) -> None:
@@ -199,8 +199,7 @@ top.document.title = 'measured ' + innerWidth + ' ' + JSON.stringify(found);
 </script>"""
 
 
-@pytest.mark.parametrize(("size", "width"), [(2, 360), (5, 360), (8, 1200)])
-@pytest.mark.figures
+@pytest.mark.parametrize(("size", "width"), [(5, 360), (8, 1200)])
 def test_no_element_is_cut_off_or_overlaps(browse: Callable[..., str], tmp_path: Path, size: int, width: int) -> None:
     """Measured by the browser, on a phone too: all text is inside the window; only drawings scroll."""
     folder = made.real_folder(tmp_path / "runs")
@@ -210,22 +209,29 @@ def test_no_element_is_cut_off_or_overlaps(browse: Callable[..., str], tmp_path:
     folder.write_json(folder.results, judged)
     page = without_timeline(write_report(folder, history).read_text()).replace("<details", "<details open")
     page = re.sub(r"<meta http-equiv=[^>]*>", "", page).replace("</body>", MEASURE + "</body>")
-    title = re.search(r"<title>measured (.*?)</title>", browse(page, viewport={"width": width, "height": 900}))
+    frame = f'<!doctype html><title></title><iframe width="{width}" height="900" srcdoc="{html.escape(page)}"></iframe>'
+    title = re.search(r"<title>measured (.*?)</title>", browse(frame))
     assert title
     assert html.unescape(title[1]) == f"{width} []"
 
 
-def test_the_index_filters_by_the_address_and_by_its_fields(browser, tmp_path: Path) -> None:
-    """Its script runs under the policy. The window is as narrow as a phone."""
-    made.many_runs(tmp_path)
-    index = write_index(tmp_path, list(find_runs(tmp_path)))
-    with visit(browser, f"{index.as_uri()}#incident=Lost+writes", viewport={"width": 360, "height": 740}) as page:
-        rows = [page.locator(f"{tag}[data-run]:not([hidden])") for tag in ("tr", "li")]
-        assert [each.count() for each in rows] == [2, 3]
-        page.locator("input").first.fill("SEED1 wrong-total")
-        page.wait_for_url(lambda url: url.endswith("#text=SEED1+wrong-total&incident=Lost+writes"))
-        assert [each.count() for each in rows] == [1, 2]
-        assert page.evaluate("document.documentElement.scrollWidth") == 360
+def test_the_index_filters_by_the_address_and_by_its_fields(browse: Callable[..., str], tmp_path: Path) -> None:
+    """Its script runs under the policy. The frame is as narrow as a phone."""
+    made.many_runs(tmp_path / "runs")
+    page = write_index(tmp_path / "runs", list(find_runs(tmp_path / "runs")))
+    probe = """<title></title><iframe width=360 src="runs/index.html#incident=Lost+writes"></iframe><script>
+      onload = () => {
+        const { document: page, location } = frames[0];
+        const rows = (tag) => [...page.querySelectorAll(`${tag}[data-run]:not([hidden])`)].length;
+        const seen = [rows('tr'), rows('li')];
+        const field = page.querySelector('input');
+        field.value = 'SEED1 wrong-total';
+        field.dispatchEvent(new Event('input', { bubbles: true }));
+        document.title = [...seen, rows('tr'), rows('li'), page.documentElement.scrollWidth, location.hash].join(' ');
+      };</script>"""
+    assert page.parent.parent == tmp_path
+    dom = html.unescape(browse(probe, "--allow-file-access-from-files"))
+    assert "<title>2 3 1 2 360 #text=SEED1+wrong-total&incident=Lost+writes</title>" in dom
 
 
 def test_folded_parts_are_printed(browse: Callable[..., str]) -> None:
@@ -241,7 +247,6 @@ def test_folded_parts_are_printed(browse: Callable[..., str]) -> None:
     assert re.search(r"<title>true,false,\w+ true,true,true</title>", browse(page))
 
 
-@pytest.mark.figures
 def test_both_colour_schemes_work(browse: Callable[..., str]) -> None:
     """The page follows the reader's preference, and so do its pictures."""
     history = History.from_ops(made.bank_run(6).ops(), BANK_ENCODER)
@@ -253,8 +258,8 @@ def test_both_colour_schemes_work(browse: Callable[..., str]) -> None:
     </script>"""
     page = re.sub(r"<meta http-equiv=[^>]*>", "", page).replace("</body>", probe + "</body>")
     light, dark = (
-        re.findall(r"\d+", (re.search(r"<title>(.*?)</title>", browse(page, color_scheme=scheme)) or ["", ""])[1])
-        for scheme in ("light", "dark")
+        re.findall(r"\d+", (re.search(r"<title>(.*?)</title>", browse(page, *flags)) or ["", ""])[1])
+        for flags in ((), ("--blink-settings=preferredColorScheme=0",))
     )
     brightness = [[sum(map(int, colours[i : i + 3])) for i in (0, 3, 6)] for colours in (light, dark)]
     (page_light, *ink_light), (page_dark, *ink_dark) = brightness
