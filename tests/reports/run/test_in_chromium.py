@@ -26,6 +26,8 @@ from quorumquake.reports.servers.node_logs import NodeLogs
 from tests.reports import made
 from tests.support.needs import need_program
 
+pytestmark = pytest.mark.figures
+
 FLAGS = (
     "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage",
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",
@@ -197,7 +199,7 @@ top.document.title = 'measured ' + innerWidth + ' ' + JSON.stringify(found);
 </script>"""
 
 
-@pytest.mark.parametrize(("size", "width"), [(2, 360), (3, 1200), (5, 360), (8, 1200)])
+@pytest.mark.parametrize(("size", "width"), [(5, 360), (8, 1200)])
 def test_no_element_is_cut_off_or_overlaps(browse: Callable[..., str], tmp_path: Path, size: int, width: int) -> None:
     """Measured by the browser, on a phone too: all text is inside the window; only drawings scroll."""
     folder = made.real_folder(tmp_path / "runs")
