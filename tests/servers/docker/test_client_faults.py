@@ -6,7 +6,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from tests.support.docker.shell import SUBNET
+from tests.support.docker.shell import TWO_NODES
 
 pytestmark = pytest.mark.long
 
@@ -16,28 +16,18 @@ workload = "set"
 cluster = "docker"
 client = "client-go"
 client-anomalies = "ignore"
-pd-image = "{pd}"
-kv-image = "{kv}"
-version = "{version}"
-subnet = "{subnet}"
-pd = 1
-kv = 1
-rate = 40
-concurrency = 6
-time-limit = "24s"
 faults = [
-  {{ at = "1s", kind = "lost-reply" }},
-  {{ at = "3s", kind = "commit-deadline" }},
-  {{ at = "6s", kind = "client-partition", on = "kv1", for = "2s" }},
-  {{ at = "11s", kind = "client-partition", on = "pds", for = "2s" }},
+  { name = "a", at = "1s", kind = "lost-reply" },
+  { name = "b", after = "a", kind = "commit-deadline" },
+  { name = "c", after = "b", at = "2s", kind = "client-partition", on = "kv1", for = "2s" },
+  { after = "c", at = "2s", kind = "client-partition", on = "pds", for = "2s" },
 ]
 """
 
 
-def test_each_fault_is_verified_and_no_operation_gets_past_a_partition(shell, standin_images):
-    pd, kv, version = standin_images
-    (shell.folder / "faults.toml").write_text(SCENARIO.format(pd=pd, kv=kv, version=version, subnet=SUBNET))
-    ran = shell.run_with_retries("run", "--scenario", "faults.toml")
+def test_each_fault_is_verified_and_no_operation_gets_past_a_partition(shell):
+    (shell.folder / "faults.toml").write_text(SCENARIO)
+    ran = shell.run_with_retries("run", "--scenario", "faults.toml", *TWO_NODES, *shell.images)
     assert ran.returncode == ExitCode.VALID, ran.stdout + ran.stderr  # so each nemesis has a verified fault
     history = History.load(shell.newest().path)
     ops = list(history.ops())

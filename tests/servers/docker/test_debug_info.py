@@ -26,7 +26,7 @@ from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
-from tests.support.docker.shell import SMALLEST, SUBNET, cleaning
+from tests.support.docker.shell import QUICK, SMALLEST, cleaning
 from tests.support.needs import need_program
 
 pytestmark = cleaning  # `cluster clean` removes derived images
@@ -144,7 +144,7 @@ def test_a_run_uses_a_derived_image_and_names_the_original(image_of, shell, engi
     # A kept cluster derives the image again, and so does another process for a store that joins or is upgraded.
     assert remove_unused_images(engine)
     name = f"debug-{secrets.token_hex(3)}"
-    up = shell.run("cluster", "up", "--name", name, *servers, "--subnet", SUBNET, "--pd", "1", "--kv", "1")
+    up = shell.run("cluster", "up", "--name", name, *servers, *QUICK, "--pd", "1", "--kv", "1")
     assert up.returncode == ExitCode.VALID, up.stderr
     newer = image_of(standin_binaries / "pd-server", "newer")
     cluster = DockerCluster.existing(name)

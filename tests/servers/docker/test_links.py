@@ -1,6 +1,5 @@
 """Faults on single links of a cluster in Docker, and what remains of them after the harness was killed."""
 
-import json
 import signal
 
 import pytest
@@ -8,7 +7,7 @@ import pytest
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.links import LINKS
-from tests.support.docker.shell import SMALL, cleaning, wait_until
+from tests.support.docker.shell import LOAD, QUICK, cleaning, wait_until
 
 pytestmark = pytest.mark.long
 
@@ -34,43 +33,34 @@ ENTRIES = 8 + 2  # of the nemesis with evidence: all starts, and two stops
 
 @cleaning
 def test_each_kind_of_link_is_measured_and_heals_after_a_kill(shell):
-    up = shell.run("cluster", "up", "--name", "links", "--pd", "1", "--kv", "3", *SMALL[:2], *shell.images)
+    up = shell.run("cluster", "up", "--name", "links", "--pd", "1", "--kv", "3", *QUICK, *shell.images)
     assert up.returncode == 0, up.stderr
-
-    def in_force():
-        return json.loads(shell.run("cluster", "status", "links", "--format", "json").stdout)[0]["in force"]
 
     def is_injected():
         files = shell.folder.glob("runs/set/*seed*/history.jsonl")
         return sum(file.read_text().count('"evidence":') for file in files) >= ENTRIES
 
-    try:
-        (shell.folder / "links.toml").write_text(SCENARIO)
-        process = shell.start("run", "--scenario", "links.toml", "--cluster", "docker:links", *SMALL[2:])
-        wait_until(is_injected, process)
-        process.kill()
-        _, err = process.communicate()
-        assert process.returncode == -signal.SIGKILL, err
-        (folder,) = shell.folder.glob("runs/set/*seed*")
-        faults = faults_of(History.load(folder))
-        assert all(fault.verified for fault in faults)
-        assert [fault.removal_verified for fault in faults if fault.healed] == [True, True]
-        measured = {fault.measured[LINKS][0]: fault.measured for fault in faults if not fault.healed}
-        assert measured["kv1>kv2"]["during"]["datagrams"] == 0 < measured["kv1>kv2"]["spared"]["datagrams"]
-        assert measured["kv2>kv3"]["named"]["lost"] > 0
-        assert measured["kv2>kv1"]["kbit"] == {"kv2>kv1": 1000}
-        assert measured["kv3>kv1"]["named"]["fastest_ns"] >= 80_000_000
-        assert in_force() == [
-            "kv2 drops all packets from kv1",
-            "kv2 sends through htb",
-            "kv3 drops 30 % of the packets from kv2",
-            "kv1 has rules that delay packets by up to 80 ms",
-        ]
-        healed = shell.run("cluster", "heal", str(folder))
-        assert healed.returncode == 0, healed.stdout + healed.stderr
-        assert in_force() == []
-    finally:
-        for process in shell.processes:
-            process.kill()
-            process.wait()
-        assert shell.run("cluster", "down", "links").returncode == 0
+    (shell.folder / "links.toml").write_text(SCENARIO)
+    process = shell.start("run", "--scenario", "links.toml", "--cluster", "docker:links", *LOAD)
+    wait_until(is_injected, process)
+    process.kill()
+    _, err = process.communicate()
+    assert process.returncode == -signal.SIGKILL, err
+    (folder,) = shell.folder.glob("runs/set/*seed*")
+    faults = faults_of(History.load(folder))
+    assert all(fault.verified for fault in faults)
+    assert [fault.removal_verified for fault in faults if fault.healed] == [True, True]
+    measured = {fault.measured[LINKS][0]: fault.measured for fault in faults if not fault.healed}
+    assert measured["kv1>kv2"]["during"]["datagrams"] == 0 < measured["kv1>kv2"]["spared"]["datagrams"]
+    assert measured["kv2>kv3"]["named"]["lost"] > 0
+    assert measured["kv2>kv1"]["kbit"] == {"kv2>kv1": 1000}
+    assert measured["kv3>kv1"]["named"]["fastest_ns"] >= 80_000_000
+    assert shell.in_force("links") == [
+        "kv2 drops all packets from kv1",
+        "kv2 sends through htb",
+        "kv3 drops 30 % of the packets from kv2",
+        "kv1 has rules that delay packets by up to 80 ms",
+    ]
+    healed = shell.run("cluster", "heal", str(folder))
+    assert healed.returncode == 0, healed.stdout + healed.stderr
+    assert shell.in_force("links") == []

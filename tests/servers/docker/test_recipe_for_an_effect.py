@@ -4,7 +4,7 @@ import json
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
-from tests.support.docker.shell import SMALLEST
+from tests.support.docker.shell import TWO_NODES
 from tests.support.recipes import commands, copy_of_source, follow, python, recipe
 
 
@@ -13,7 +13,7 @@ def test_the_fault_is_drawn_verified_and_undone_and_the_simulation_refuses_it(sh
     section = recipe("effect")
     follow(tree, section)
     [command] = commands(section)
-    done = python(tree, "-m", "quorumquake", *command, *SMALLEST, *shell.images, "--time-limit", "15")
+    done = python(tree, "-m", "quorumquake", *command, *TWO_NODES, *shell.images, "--time-limit", "15")
     assert done.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), done.stdout + done.stderr  # a slow machine is unknown
 
     folder = RunFolder.open(tree / "runs" / "latest")

@@ -1,6 +1,5 @@
 """A signal at any stage of a run in Docker leaves no server and no fault behind."""
 
-import json
 import signal
 import time
 
@@ -37,13 +36,6 @@ def send_many_signals(process):
         time.sleep(0.25)
 
 
-def verified_faults(shell):
-    """The names of the operations of the nemesis that are verified so far."""
-    texts = [file.read_text() for file in shell.folder.glob("runs/*/*seed*/history.jsonl")]
-    ops = [json.loads(line) for text in texts for line in text.split("\n")[:-1] if '"evidence"' in line]
-    return {op["f"] for op in ops if op["value"]["evidence"]["verified"]}
-
-
 @pytest.mark.parametrize("stage", ["imports", "creation"])
 def test_a_run_is_interrupted_before_its_workload(shell, stage):
     process = shell.start(*BANK, *shell.images)
@@ -56,7 +48,7 @@ def test_a_run_is_interrupted_before_its_workload(shell, stage):
 
 
 def test_further_signals_do_not_keep_the_faults_and_servers_of_several_seeds(shell):
-    process = shell.start(*BANK, "--seeds", "1-3", *shell.images)
+    process = shell.start(*BANK, "--seeds", "1-3", "--kv", "1", "--nemesis", "pause", *shell.images)
     wait_until(lambda: any(file.stat().st_size for file in shell.folder.glob("runs/bank/*/journal.jsonl")), process)
     send_many_signals(process)
     assert_interrupted(shell, process)
@@ -65,7 +57,7 @@ def test_further_signals_do_not_keep_the_faults_and_servers_of_several_seeds(she
 def test_further_signals_do_not_keep_a_store_that_has_joined(shell):
     (shell.folder / "stores.toml").write_text(STORES_JOIN)
     process = shell.start("run", "--scenario", "stores.toml", *SMALLEST, *shell.images)
-    wait_until(lambda: verified_faults(shell) >= {"start-store-replacement", "stop-store-replacement"}, process)
+    wait_until(lambda: shell.verified_faults().keys() >= {"start-store-replacement", "stop-store-replacement"}, process)
     send_many_signals(process)
     assert_interrupted(shell, process)
     assert (shell.newest().logs / "kv4.log").stat().st_size > 0  # of the store that joined and left

@@ -23,8 +23,12 @@ from tests.support.paces import until_enough
 ROOT = Path(__file__).parents[3]
 LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 SUBNET, OTHER_SUBNET = (f"198.18.{90 + 2 * LANE + more}.0/24" for more in (0, 1))
-SMALL = ("--subnet", SUBNET, "--rate", "40", "--concurrency", "6")
+# With the shortest tick of Raft, three stores get ready in half the time, and an election takes 2 to 4 s.
+QUICK = ("--subnet", SUBNET, "--tick-ms", "200")
+LOAD = ("--rate", "40", "--concurrency", "6")
+SMALL = (*QUICK, *LOAD)
 SMALLEST = ("--pd", "1", *SMALL)  # where PD is not the subject
+TWO_NODES = ("--kv", "1", *SMALLEST)
 REMOVAL_S = 20  # an interrupted start may create containers after its network is gone, and then removes them
 # `cluster clean` removes what a dead process has left in any lane. Tests that call it or leave something take turns.
 cleaning = pytest.mark.xdist_group("cluster-clean")
@@ -66,6 +70,16 @@ class Shell:
 
     def newest(self) -> RunFolder:
         return RunFolder.open(self.folder / "runs" / "latest")
+
+    def verified_faults(self) -> dict[str, dict[str, Any]]:
+        """What the nemesis has measured so far, by the name of each verified operation. The runs may still go on."""
+        texts = [file.read_text() for file in self.folder.glob("runs/*/*seed*/history.jsonl")]
+        ops = [json.loads(line) for text in texts for line in text.split("\n")[:-1] if '"evidence"' in line]
+        return {op["f"]: found.get("measured", {}) for op in ops if (found := op["value"]["evidence"])["verified"]}
+
+    def in_force(self, cluster: str) -> list[str]:
+        (status,) = json.loads(self.run("cluster", "status", cluster, "--format", "json").stdout)
+        return status["in force"]
 
     def results(self) -> dict[str, Any]:
         return json.loads(self.newest().results.read_text())
