@@ -29,6 +29,5 @@ def until_enough(operations=0):
 
 
 def quick_upgrade():
-    """Halve the pauses of a rolling upgrade, so that it needs a time limit of 10 s for each node, and 10 s more."""
-    feature.STEP_NS = feature.BETWEEN_NS = steps.BETWEEN_NS = 5 * SECOND
-    steps.QUIET_NS = SECOND
+    """Shorten the pauses of a rolling upgrade, so that it needs a time limit of 4 s for each node, and 4 s more."""
+    feature.STEP_NS = feature.BETWEEN_NS = steps.BETWEEN_NS = 2 * SECOND
