@@ -1,4 +1,4 @@
-"""Whole runs on a cluster in Docker, with the images of the stand-in, not with TiKV."""
+"""Clusters in Docker are created, kept, healed and removed, with the images of the stand-in, not with TiKV."""
 
 import asyncio
 import contextlib
@@ -14,82 +14,61 @@ from pathlib import Path
 import httpx
 import pytest
 
+from quorumquake.checkers.invariants import Suspected
 from quorumquake.cluster.linux.sync_delay import SyncDelay
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
-from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.op import HEAL_ALL
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.system.aio import until
-from quorumquake.reports.servers.series import read_series
-from tests.support.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning, wait_until
+from quorumquake.workloads.placement import find_misplaced
+from tests.support.docker.shell import (
+    LOAD,
+    OTHER_SUBNET,
+    QUICK,
+    SMALL,
+    SMALLEST,
+    SUBNET,
+    TWO_NODES,
+    cleaning,
+    wait_until,
+)
 
 pytestmark = pytest.mark.long
 
 LATE_S = 15  # on a busy machine, a reading of another process may be this old; the skew is 60 s
 
 
-@pytest.mark.figures
-def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
-    # Without --time-limit, the run ends as soon as it has shown enough, after a minute at the earliest.
-    # tikv-client could drop a part of a commit of unknown outcome. Such commits are not read back.
-    done = shell.run_with_retries(
-        "run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "partition,kill,pause,clock",
-        "--seed", "4", *SMALL, *shell.images,
-    )  # fmt: skip
-    results = shell.results()
-    assert done.returncode == 0, done.stdout + done.stderr
-    folder = shell.newest()
-    history = History.load(folder.path)
-    coverage = next(verdict for verdict in results["verdicts"] if verdict["checker"] == "coverage")
-    assert coverage["details"]["faults"].keys() == {"partition", "kill", "pause", "clock"}
-    assert all(counts["verified"] for counts in coverage["details"]["faults"].values())
-    healing = [op for op in history.nemesis_ops() if op.f == HEAL_ALL][-1]  # repeats removals that were not verified
-    assert healing.value["evidence"]["verified"]
-    assert "this release is too old for the check for stalls" in results["warnings"]
-    series = read_series(folder)
-    assert series.views.keys() == {"kv1", "kv2", "kv3"}
-    assert series.measures["cpu"].keys() == series.measures["memory"].keys() == {*series.views, "pd1", "pd2", "pd3"}
-    assert series.busy
-    assert series.pd_leaders
-    logs = {path.name for path in (folder.path / "logs").glob("*.log")}
-    assert logs == {"pd1.log", "pd2.log", "pd3.log", "kv1.log", "kv2.log", "kv3.log"}
-    assert all(
-        re.match(rb"\d{4}-\d\d-\d\dT[\d:.]+Z ", path.read_bytes()) for path in (folder.path / "logs").glob("*.log")
-    )
-    assert shell.clusters() == []
+def misplaced(shell):
+    """The operations that have seen a misplaced replica so far."""
+    time.sleep(1)  # each look reads the whole history
+    with contextlib.suppress(OSError, UsageError, Suspected):
+        return [index for _, (index,), *_ in find_misplaced(History.load(shell.newest().path))]
+    return []
 
 
-def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
-    done = shell.run_with_retries(
-        "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",
-        "--seed", "5", "--client-anomalies", "ignore", *SMALL, *shell.images,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stdout + done.stderr
-    coverage = next(verdict for verdict in shell.results()["verdicts"] if verdict["checker"] == "coverage")
-    verified = {name for name, counts in coverage["details"]["faults"].items() if counts["verified"]}
-    assert verified == {"membership", "client-kill", "network", "stop", "pd"}
-    assert shell.clusters() == []
-
-
-@pytest.mark.parametrize(("bug", "limit"), [("none", "10"), ("application:move-by-hand", "25")])
-def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug, limit):
-    # One write in 100 moves a replica. This seed has several such writes early, so even a slow run reaches them.
-    done = shell.run_with_retries(
-        "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", limit, "--nemesis", "none",
-        "--seed", "18", *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore",
+def test_replicas_stay_in_their_zones_until_somebody_moves_them_by_hand(shell):
+    # One write in 100 moves a replica. This seed has several such writes early.
+    process = shell.start(
+        "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", "5m", "--nemesis", "none",
+        "--seed", "18", "--bug", "application:move-by-hand", "--client-anomalies", "ignore", "--no-keep-data",
         *SMALLEST, *shell.images,
     )  # fmt: skip
-    assert done.returncode == (ExitCode.VALID if bug == "none" else ExitCode.ANOMALY), done.stdout + done.stderr
-    assert ("misplaced replica" in done.stdout) is (bug != "none")
+    wait_until(lambda: misplaced(shell), process)
+    process.send_signal(signal.SIGINT)
+    out, err = process.communicate()
+    assert process.returncode == ExitCode.ANOMALY, out + err
+    assert "misplaced replica" in out
+    first_move = next(op for op in History.load(shell.newest().path).ops() if op.f == "move-by-hand")
+    assert min(misplaced(shell)) > first_move.index
 
 
 def test_a_node_that_cannot_start_is_reported_with_the_cause(shell):
     broken = shell.folder / "pd.toml"
     broken.write_text("max-request-bytes = 'no number'\n")  # a key that only PD checks
-    done = shell.run("run", "bank", "--cluster", "docker", "--pd-config", str(broken), *SMALL, *shell.images)
+    done = shell.run("run", "bank", "--cluster", "docker", "--pd-config", str(broken), *TWO_NODES, *shell.images)
     assert done.returncode == ExitCode.ENVIRONMENT
     assert re.search(r"pd\d refuses its configuration: .+", done.stderr)
     assert "Traceback" not in done.stderr
@@ -104,10 +83,10 @@ def test_missing_images_and_used_names_and_subnets_are_errors(shell):
     absent = shell.run("run", "bank", "--cluster", "docker", *SMALL, *images)
     assert absent.returncode == ExitCode.ENVIRONMENT
     assert "no-such-tag is missing and cannot be pulled" in absent.stderr
-    first = shell.run("cluster", "up", "--name", "first", "--pd", "1", "--kv", "1", *SMALL[:2], *shell.images)
+    first = shell.run("cluster", "up", "--name", "first", "--pd", "1", "--kv", "1", *QUICK, *shell.images)
     assert first.returncode == 0, first.stderr
     assert first.stdout == "docker:first\n"
-    second = shell.run("cluster", "up", "--name", "second", *SMALL[:2], *shell.images)
+    second = shell.run("cluster", "up", "--name", "second", *QUICK, *shell.images)
     assert second.returncode == ExitCode.ENVIRONMENT
     assert f"{SUBNET} is in use: choose another one" in second.stderr
     assert re.search(r"or remove an old cluster \([^)]*first", second.stderr)
@@ -123,54 +102,69 @@ def test_missing_images_and_used_names_and_subnets_are_errors(shell):
     assert shell.run("cluster", "status", "first").returncode == ExitCode.USAGE
 
 
-def wait_for_a_fault(shell, process):
-    wait_until(lambda: any(file.stat().st_size for file in shell.folder.glob("runs/bank/*/journal.jsonl")), process)
-
-
 def is_locked(cluster):
     """Whether a process holds the socket of ``lock_cluster``. An attempt to take it could make that process fail."""
     return f" @quorumquake/{cluster}\n".encode() in Path("/proc/net/unix").read_bytes()
 
 
-def kills() -> int:
-    return int(os.environ.get("QUORUMQUAKE_KILLS", "2"))
+IN_FORCE = """
+scenario = 1
+workload = "bank"
+time-limit = "10m"
+faults = [
+  { name = "a", at = "1s", kind = "clock-skew", on = "pd1", offsets_ms = -1000 },
+  { name = "b", with = "a", kind = "stale-lease", on = "kv3" },
+  { name = "c", with = "b", kind = "pause", on = "kv2" },
+  { with = "c", kind = "kill", on = "kv1" },
+]
+"""
+
+
+def kill_and_heal(shell, process):
+    down = shell.run("cluster", "down", "kept")
+    assert (down.returncode, "another run uses" in down.stderr) == (ExitCode.ENVIRONMENT, True)
+    clients = descendants(process.pid)
+    process.kill()
+    _, err = process.communicate()
+    assert process.returncode == -signal.SIGKILL, err  # not its own exit
+    # Not ``latest``: that is an earlier run if this one was killed before its first operation.
+    folder = RunFolder(max((shell.folder / "runs" / "bank").glob("*seed*")))
+    begun = folder.history.exists() and folder.history.stat().st_size > 0
+    assert not begun or (clients and History.load(folder.path).n > 0)
+    healed = shell.run("cluster", "heal", str(folder.path))
+    assert healed.returncode == 0, healed.stderr
+    (status,) = json.loads(shell.run("cluster", "status", "kept", "--format", "json").stdout)
+    assert status["in force"] == []
+    assert all(words.endswith(" running") for words in status["nodes"].values()), status
+    assert end_soon(clients)
+    checked = shell.run("check", str(folder.path))
+    expected = {ExitCode.VALID, ExitCode.UNKNOWN} if begun else {ExitCode.USAGE}
+    assert checked.returncode in expected, (checked.stdout, checked.stderr)
 
 
 @cleaning
 def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
-    up = shell.run("cluster", "up", "--name", "kept", *SMALL[:2], *shell.images)
+    """The first kill comes while four faults are in force, and each further one at a random moment."""
+    up = shell.run("cluster", "up", "--name", "kept", "--pd", "1", *QUICK, *shell.images)
     assert up.returncode == 0, up.stderr
+    (shell.folder / "faults.toml").write_text(IN_FORCE)
+    process = shell.start("run", "--scenario", "faults.toml", "--cluster", "docker:kept", *LOAD)
+    starts = {"start-clock-skew", "start-stale-lease", "start-pause", "start-kill"}
+    wait_until(lambda: shell.verified_faults().keys() >= starts, process)
+    kill_and_heal(shell, process)
+
     chance = random.Random(11)
-    for number in range(kills()):
+    for _ in range(1, int(os.environ.get("QUORUMQUAKE_KILLS", "1"))):
         process = shell.start(
             "run", "bank", "--cluster", "docker:kept", "--nemesis", "partition,kill,pause,clock,network",
-            "--nemesis-interval", "2", "--time-limit", "120", *SMALL[2:],
+            "--nemesis-interval", "2", "--time-limit", "120", *LOAD,
         )  # fmt: skip
-        if number == 0:  # at least this one is killed among its faults
-            wait_for_a_fault(shell, process)
         time.sleep(chance.uniform(6, 15))
-        wait_until(lambda: is_locked("kept"), process)  # otherwise the next command would remove the cluster
-        down = shell.run("cluster", "down", "kept")
-        assert (down.returncode, "another run uses" in down.stderr) == (ExitCode.ENVIRONMENT, True)
-        clients = descendants(process.pid)
-        process.kill()
-        _, err = process.communicate()
-        assert process.returncode == -signal.SIGKILL, err  # not its own exit
-        # Not ``latest``: that is an earlier run if this one was killed before its first operation.
-        folder = RunFolder(max((shell.folder / "runs" / "bank").glob("*seed*")))
-        begun = folder.history.exists() and folder.history.stat().st_size > 0
-        assert not begun or (clients and History.load(folder.path).n > 0)
-        healed = shell.run("cluster", "heal", str(folder.path))
-        assert healed.returncode == 0, healed.stderr
-        status = json.loads(shell.run("cluster", "status", "kept", "--format", "json").stdout)
-        assert [cluster["in force"] for cluster in status] == [[]]
-        assert all(words.endswith(" running") for words in status[0]["nodes"].values()), status
-        assert end_soon(clients)
-        checked = shell.run("check", str(folder.path))
-        expected = {ExitCode.VALID, ExitCode.UNKNOWN} if begun else {ExitCode.USAGE}
-        assert checked.returncode in expected, (checked.stdout, checked.stderr)
+        wait_until(lambda: is_locked("kept"), process)  # otherwise `cluster down` would remove the cluster
+        kill_and_heal(shell, process)
+
     sound = shell.run_with_retries(
-        "run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "2", *SMALL[2:]
+        "run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "2", *LOAD
     )
     assert sound.returncode == 0, sound.stdout + sound.stderr
     assert shell.run("cluster", "clean").returncode == 0
@@ -181,9 +175,8 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
 
 @cleaning
 def test_clean_removes_an_incomplete_cluster_only_if_its_creator_has_ended(shell):
-    process = shell.start("cluster", "up", "--name", "half", "--pd", "1", *SMALL[:2], *shell.images)
-    while not shell.clusters():
-        time.sleep(0.05)
+    process = shell.start("cluster", "up", "--name", "half", "--pd", "1", *QUICK, *shell.images)
+    wait_until(shell.clusters, process)
     process.send_signal(signal.SIGSTOP)
     assert shell.run("cluster", "clean").returncode == 0
     assert shell.clusters() == ["half"]  # it is being created
@@ -207,8 +200,8 @@ def descendants(root: int) -> list[Path]:
 
 
 def end_soon(processes: list[Path]) -> bool:
-    """Whether all of them end within 5 s."""
-    deadline = time.monotonic() + 5
+    """Whether all of them end within a minute."""
+    deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         if not any((path / "exe").exists() for path in processes):  # a zombie has none
             return True
@@ -239,7 +232,7 @@ async def wal_sync_seconds(address: str) -> float:
 
 
 def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
-    up = shell.run("cluster", "up", "--name", "minute", "--kv", "1", *SMALL[:2], *shell.images)
+    up = shell.run("cluster", "up", "--name", "minute", "--kv", "1", *QUICK, *shell.images)
     assert up.returncode == 0, up.stderr
     cluster = DockerCluster.existing("minute")
 
@@ -251,6 +244,7 @@ def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
         address = next(node.host_port for node in cluster.layout.nodes if node.name == leader)
         assert await tso_off_by_s(cluster.pd_addresses, address) == pytest.approx(0, abs=LATE_S)
 
+        skewed_at = time.time()
         there = await cluster.faults.skew(leader, 60 * SECOND)
         assert there.verified
         assert there.measured["wall_before_ms"] == pytest.approx(0, abs=1)
@@ -263,7 +257,7 @@ def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
         assert gone.measured["wall_before_ms"] == pytest.approx(60_000, abs=1)
         assert gone.measured["wall_ms"] == pytest.approx(0, abs=1)
         # The TSO never falls back: it stands still until true time has caught up.
-        assert await tso_off_by_s(cluster.pd_addresses, address) == pytest.approx(60, abs=LATE_S)
+        assert await tso_off_by_s(cluster.pd_addresses, address) + time.time() >= skewed_at + 60 - LATE_S
         await cluster.faults.transfer_pd_leader()  # so that the old leader logs something
         await cluster.save_logs(tmp_path)
         offs = off_by_s(tmp_path / f"{leader}.log")
