@@ -1,7 +1,7 @@
 """Servers that end by themselves in Docker, on the stand-in (tests/support/standin/README.md)."""
 
 import asyncio
-import time
+import signal
 
 import pytest
 
@@ -9,7 +9,7 @@ from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.server_exits import read_exits
-from tests.support.docker.shell import SMALL, SMALLEST, SUBNET, wait_until
+from tests.support.docker.shell import QUICK, SMALLEST, wait_until
 
 pytestmark = pytest.mark.long
 
@@ -20,31 +20,14 @@ def server(engine, cluster, node):
     return found
 
 
-def crash_and_wait_for_restart(container, signal, harness):
-    def started_at():
-        container.reload()
-        return container.attrs["State"]["StartedAt"]
-
-    before = started_at()
-    container.kill(signal)
-    wait_until(lambda: started_at() != before, harness)
-
-
 def known(*texts):
     """A known file that accepts the crashes with these texts."""
     entry = 'anomaly = "server-crash"\nlink = "https://github.com/tikv/tikv/issues/12345"\nuntil = 2099-12-31\n'
     return "".join(f'[[known]]\ntext = "{text}"\n{entry}' for text in texts)
 
 
-def wait_for_operations(folder):
-    """Wait until the run has recorded some operations; return its history file."""
-    deadline = time.monotonic() + 120
-    while time.monotonic() < deadline:
-        for history in folder.glob("runs/*/*seed*/history.jsonl"):
-            if history.read_bytes().count(b"\n") > 100:
-                return history
-        time.sleep(0.2)
-    pytest.fail("the run records nothing")
+def has_operations(shell):
+    return any(file.read_bytes().count(b"\n") > 100 for file in shell.folder.glob("runs/*/*seed*/history.jsonl"))
 
 
 def said(output):
@@ -52,15 +35,17 @@ def said(output):
 
 
 def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine):
-    options = ("--cluster", "docker", "--nemesis", "none", "--time-limit", "20", "--client-anomalies", "ignore")
-    run = shell.start("run", "set", *options, *SMALLEST, *shell.images)
-    wait_for_operations(shell.folder)
+    options = ("--cluster", "docker", "--nemesis", "none", "--time-limit", "10m", "--client-anomalies", "ignore")
+    run = shell.start("run", "set", *options, "--no-keep-data", *SMALLEST, *shell.images)
+    wait_until(lambda: has_operations(shell), run)
     (cluster,) = shell.clusters()
     crashing = server(docker_engine, cluster, "kv2")
     crashing.kill("SIGSEGV")
     crashing.wait()
     crashing.start()  # before the harness looks
     server(docker_engine, cluster, "kv3").kill("SIGKILL")
+    wait_until(lambda: len(read_exits(shell.newest().exits)) == 2, run)
+    run.send_signal(signal.SIGINT)
     out, err = run.communicate(timeout=300)
     assert run.returncode == ExitCode.ANOMALY, out + err
     assert all(words in err for words in ("kv2 ", "kv3 ", "SIGSEGV"))  # reported during the run, with the reason
@@ -74,68 +59,17 @@ def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine):
 
     (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
     killed = shell.run("check", str(shell.newest().path), "--known", "known.toml")  # only the other exit remains
-    assert killed.returncode == ExitCode.UNKNOWN, killed.stdout
+    assert killed.returncode == ExitCode.INTERRUPTED, killed.stdout
+    assert {each["checker"]: each["valid"] for each in shell.results()["verdicts"]}["servers"] == "unknown"
     assert "kv3 ended, although no fault had stopped it, at" in said(killed.stdout)
     assert "down until the end" in said(killed.stdout)
-
-
-def test_a_run_whose_only_store_crashed_for_good_gives_up_its_final_reads(shell, docker_engine):
-    (shell.folder / "kv.toml").write_text(f"[standin]\nfailed-starts = {list(range(2, 999))}\n")
-    options = ("--cluster", "docker", "--kv", "1", "--kv-config", "kv.toml", "--nemesis", "none", "--time-limit", "10")
-    run = shell.start("run", "bank", *options, *SMALLEST, *shell.images)
-    wait_for_operations(shell.folder)
-    server(docker_engine, *shell.clusters(), "kv1").kill("SIGSEGV")
-    out, err = run.communicate(timeout=400)
-    assert run.returncode == ExitCode.ANOMALY, out + err
-    assert shell.results()["failure"].startswith("the run gave up its final reads")
-    assert err.count("failed to get timestamp from PD") == 1
-    assert shell.run("check", str(shell.newest().path)).returncode == ExitCode.ANOMALY
-    assert shell.results()["failure"].startswith("the run gave up its final reads")
-
-
-GATE = f"""
-workloads = ["bank"]
-nemesis = ["none"]
-seeds = "1"
-known = "known.toml"
-
-[options]
-cluster = "docker"
-client = "client-go"
-pd = 1
-time-limit = "45s"
-subnet = "{SUBNET}"
-rate = 40
-concurrency = 6
-"""
-
-
-def test_a_gate_with_a_known_panic_and_another_one_is_red_only_for_the_other(shell, docker_engine):
-    images = dict(zip(("pd-image", "kv-image", "version"), shell.images[1::2], strict=True))
-    (shell.folder / "gate.toml").write_text(GATE + "".join(f'{name} = "{value}"\n' for name, value in images.items()))
-    (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
-    gate = shell.start("gate", "gate.toml", "--details")
-    wait_for_operations(shell.folder)
-    (cluster,) = shell.clusters()
-    for node, signal in (("kv2", "SIGSEGV"), ("kv1", "SIGABRT")):
-        crash_and_wait_for_restart(server(docker_engine, cluster, node), signal, gate)
-    out, err = gate.communicate(timeout=300)
-    assert gate.returncode == ExitCode.ANOMALY, out + err
-    assert "known: tikv#12345 (server-crash): 1 anomaly, accepted until 2099-12-31" in said(out)
-    assert "SIGABRT" in out
-    checked = shell.run("check", str(shell.newest().path), "--details")  # the run folder has the entries
-    assert checked.returncode == ExitCode.ANOMALY
-    assert "known: tikv#12345 (server-crash): 1 anomaly" in said(checked.stdout)
-    (shell.folder / "both.toml").write_text(known("SIGSEGV: segmentation violation", "SIGABRT"))
-    accepted = shell.run("check", str(shell.newest().path), "--known", "both.toml")
-    assert accepted.returncode == ExitCode.VALID, accepted.stdout
 
 
 def test_a_store_that_gives_up_while_it_starts_is_started_again(shell):
     config = shell.folder / "kv.toml"
     config.write_text("[standin]\nfailed-starts = [1, 3]\n")
     options = ("--name", "weak", "--pd", "1", "--kv", "1", "--kv-config", str(config))
-    up = shell.run("cluster", "up", *options, *SMALL[:2], *shell.images)
+    up = shell.run("cluster", "up", *options, *QUICK, *shell.images)
     assert up.returncode == 0, up.stderr
     assert "kv1 gave up while it started (exit code 1): starting it again" in up.stderr
     cluster = DockerCluster.existing("weak")

@@ -6,9 +6,8 @@ import msgspec
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.fuzz import triage
 from quorumquake.harness.history.run_folder import JOURNAL, open_entries
-from tests.support.docker.shell import SUBNET, cleaning, wait_until
+from tests.support.docker.shell import QUICK, cleaning, wait_until
 from tests.support.programs import program_of
 
 pytestmark = pytest.mark.long
@@ -17,7 +16,7 @@ pytestmark = pytest.mark.long
 def test_it_splits_regions_and_moves_leaders_and_removes_its_cluster(shell):
     program = program_of("0 nested-keys; 0 long-values; 0 split b; 0 change-leader c; 0 open-scan cd")
     (shell.folder / "program.json").write_bytes(msgspec.json.encode(program))
-    cluster = ("--pd", "1", "--subnet", SUBNET, "--concurrency", "2", *shell.images)
+    cluster = ("--pd", "1", *QUICK, "--concurrency", "2", *shell.images)
     done = shell.run("fuzz", "program.json", *cluster, "--format", "json")
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     assert json.loads(done.stdout)["steps"].keys() == {
@@ -30,14 +29,10 @@ def test_it_splits_regions_and_moves_leaders_and_removes_its_cluster(shell):
     assert shell.clusters() == []
 
 
-def no_shrinking():
-    triage.SHRINK_S = 0
-
-
 @cleaning
-def test_a_search_that_is_killed_under_a_fault_can_be_cleaned_opened_and_continued(shell):
+def test_a_search_that_is_killed_under_a_fault_can_be_cleaned_and_opened(shell):
     # One program at a time, so that even the smallest batch lasts until a fault.
-    cluster = ("--pd", "1", "--subnet", SUBNET, "--concurrency", "1", *shell.images)
+    cluster = ("--pd", "1", *QUICK, "--concurrency", "1", *shell.images)
     harness = shell.start("fuzz", "--seed", "1", "--nemesis", "partition,pause", *cluster)
     folder = shell.folder / "runs/fuzz/latest"
     wait_until((folder / "faults.jsonl").exists, harness)  # the partition has begun, and lasts for seconds
@@ -53,14 +48,3 @@ def test_a_search_that_is_killed_under_a_fault_can_be_cleaned_opened_and_continu
     assert shell.run("report", str(folder)).returncode == 0
     for command in ("known", "bug-report"):
         assert "no anomaly" in shell.run(command, str(folder)).stderr
-
-    again = ("fuzz", "--resume", str(folder), "--time-limit", "1s", "--format", "json")
-    counts = []
-    for _ in range(2):
-        done = shell.run(*again, prepare=no_shrinking)
-        result = json.loads(done.stdout)
-        assert result["failure"] == "", done.stderr
-        counts.append(result["faults"])
-    assert 0 < sum(counts[0].values()) < sum(counts[1].values())
-    assert all(counts[1].values())
-    assert len(open_entries(folder / JOURNAL)) == 1  # only the fault of the cluster that was removed

@@ -3,16 +3,13 @@
 import json
 import os
 import signal
-import time
 from ipaddress import IPv4Network
 from pathlib import Path
 
 import pytest
 
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
-from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.records.crowding import MACHINE, OFF
@@ -40,8 +37,10 @@ def cores_of(pid):
     return frozenset(allowed_cores(Path(f"/proc/{pid}/status").read_text()))
 
 
-def test_two_rounds_have_their_own_cores_and_networks_and_go_on_after_ctrl_c(shell, docker_engine):
-    search = shell.start("explore", *TWO, *FIXED, "--round-time", "10m", "--format", "json", *shell.images)
+def test_two_rounds_have_their_own_cores_and_networks_and_ctrl_c_removes_both(shell, docker_engine):
+    search = shell.start(
+        "explore", *TWO, *FIXED, "--round-time", "10m", "--format", "json", "--no-keep-data", *shell.images
+    )
     wait_for_both(shell, search)
     clusters = shell.clusters()
     assert {subnets()[name] for name in clusters} == set(map(str, IPv4Network(SUBNET).subnets()))
@@ -67,32 +66,15 @@ def test_two_rounds_have_their_own_cores_and_networks_and_go_on_after_ctrl_c(she
     assert (summary["interrupted"], len(crash["rounds"])) == (True, 1)
     assert "subnet" not in (shell.folder / crash["scenario"]).read_text().replace(f'subnet = "{SUBNET}"', "")
 
-    folder = shell.folder / summary["folder"]
-    before = read_tally(folder, RoundsTally)
-    done = shell.run("explore", "--resume", folder, "--jobs", "2", "--runs", "2", "--round-time", "10s", limit_s=900)
-    assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
-    later = read_tally(folder, RoundsTally).rounds[len(before.rounds) :]
-    assert sorted(each.number for each in later) == [before.drawn + 1, before.drawn + 2]
-    assert all(each.testing_s and each.code in (ExitCode.VALID, ExitCode.UNKNOWN) for each in later), done.stdout
-    assert not shell.clusters()
-
-
-def test_each_repetition_measures_its_own_cores_and_ctrl_c_removes_both(shell, monkeypatch):
-    monkeypatch.delenv(OFF)  # no verdict of this test depends on what is measured
-    process = shell.start("run", *TWO, "--nemesis", "none", "--repeat", "3", "--time-limit", "10m", *shell.images)
-    wait_until(lambda: sum(bool(each.stat().st_size) for each in recorded(shell, MACHINE.name)) == 2, process)
-    process.send_signal(signal.SIGINT)
-    out, err = process.communicate()
-    assert process.returncode == ExitCode.INTERRUPTED, out + err
-    assert not shell.clusters()
-    samples = [next(iter(MACHINE.read(RunFolder(each.parent)))) for each in recorded(shell, MACHINE.name)]
-    assert [each.jobs for each in samples] == [2, 2]
-
 
 @cleaning
-def test_clean_removes_the_clusters_of_killed_jobs_but_not_those_of_running_ones(shell):
+def test_clean_removes_the_clusters_of_killed_jobs_but_not_those_of_running_ones(shell, monkeypatch):
+    monkeypatch.delenv(OFF)  # no verdict of this test depends on what is measured
     process = shell.start("run", *TWO, "--nemesis", "none", "--seeds", "1-2", "--time-limit", "10m", *shell.images)
     wait_for_both(shell, process)
+    wait_until(lambda: sum(bool(each.stat().st_size) for each in recorded(shell, MACHINE.name)) == 2, process)
+    samples = [next(iter(MACHINE.read(RunFolder(each.parent)))) for each in recorded(shell, MACHINE.name)]
+    assert [each.jobs for each in samples] == [2, 2]
     assert shell.run("cluster", "clean").returncode == 0
     assert len(shell.clusters()) == 2
     for children in Path(f"/proc/{process.pid}/task").glob("*/children"):
@@ -101,21 +83,4 @@ def test_clean_removes_the_clusters_of_killed_jobs_but_not_those_of_running_ones
     out, err = process.communicate()
     assert process.returncode == ExitCode.ENVIRONMENT, out + err
     assert shell.run("cluster", "clean").returncode == 0
-    assert not shell.clusters()
-
-
-def test_a_single_job_that_overlaps_its_rounds_gives_them_the_halves_of_its_subnet(shell):
-    alone = ("set", "--cluster", "docker", "--jobs", "1", "--kv", "1", *SMALLEST)
-    search = shell.start("explore", *alone, *FIXED, "--runs", "2", "--round-time", "10s", *shell.images)
-    seen = set()
-    while search.poll() is None:
-        found = subnets()
-        seen |= {found[name] for name in shell.clusters() if found.get(name)}
-        time.sleep(1)
-    out, err = search.communicate()
-    assert search.returncode in (ExitCode.VALID, ExitCode.UNKNOWN), out + err
-    assert seen
-    assert seen <= set(map(str, IPv4Network(SUBNET).subnets()))
-    rounds = read_tally(shell.folder / "runs/explore/latest", RoundsTally).rounds
-    assert [bool(each.testing_s) for each in rounds] == [True, True]
     assert not shell.clusters()

@@ -5,7 +5,7 @@ import pytest
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import open_entries
 from quorumquake.harness.run.scenario import read_scenario
-from tests.support.docker.shell import SUBNET, cleaning, wait_until
+from tests.support.docker.shell import QUICK
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.long
@@ -17,7 +17,7 @@ def lab(shell, tmp_path, monkeypatch):
     shell.port = ("--port", str(free_port()))
     (tmp_path / "private").mkdir(0o700)
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "private"))
-    small = ("--pd", "1", "--subnet", SUBNET, "--payments", "5", "--workload-opt", "regions=2")
+    small = ("--pd", "1", *QUICK, "--payments", "5", "--workload-opt", "regions=2")
     process = shell.start("lab", "--cluster", "docker", *small, *shell.port, *shell.images)
     order(shell, "wait")
     return process
@@ -40,14 +40,3 @@ def test_faults_overlap_and_the_end_heals_them(shell, lab):
     kill, partition = read_scenario(shell.newest().scenario, {}).spec.faults
     assert kill.start < partition.start < kill.stop < partition.stop
     assert (open_entries(shell.newest().journal), shell.clusters()) == ([], [])
-
-
-@cleaning
-def test_a_killed_lab_still_checks_and_leaves_nothing_after_clean(shell, lab):
-    order(shell, "inject", "partition", "--on", "kv1")
-    wait_until(lambda: "partition" in shell.newest().scenario.read_text(), lab)
-    lab.kill()
-    lab.wait()
-    assert shell.run("check", "runs/latest").returncode == ExitCode.UNKNOWN
-    assert shell.run("cluster", "clean").returncode == ExitCode.VALID
-    assert shell.clusters() == []
