@@ -2,26 +2,31 @@
 
 import asyncio
 import os
-import signal
 import subprocess
 import sys
-import time
 
 import pytest
 
 from quorumquake.cluster.hosts.docker.clock_helper import HelpedTracer
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE
-from quorumquake.cluster.linux.clock.change import Update, has_true_clocks
+from quorumquake.cluster.linux.clock.change import Update
 from quorumquake.cluster.linux.clock.clocks import ProcessClocks
 from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
-from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from tests.support.docker.shell import ROOT, SMALLEST, cleaning
-from tests.support.docker.without_root import NAME, as_user, engine, helpers, nodes, other_user, status
+from tests.support.docker.shell import ROOT, TWO_NODES, cleaning
+from tests.support.docker.without_root import (
+    NAME,
+    as_user,
+    engine,
+    helpers,
+    helpers_after_a_while,
+    nodes,
+    other_user,
+)
 
 __all__ = ["engine", "nodes"]  # fixtures
 
@@ -32,11 +37,10 @@ SCENARIO = """
 scenario = 1
 workload = "bank"
 cluster = "docker"
-time-limit = 16
 faults = [
-  { at = "1s", for = "14s", kind = "clock-skew", on = "kv1", offsets_ms = -60000 },
-  { at = "2s", for = "1s", kind = "kill", on = "kv1" },
-  { at = "8s", for = "2s", kind = "partition", on = "kv2" },
+  { name = "a", at = "1s", for = "6s", kind = "clock-skew", on = "kv1", offsets_ms = -60000 },
+  { name = "b", with = "a", for = "1s", kind = "kill", on = "kv1" },
+  { after = "b", for = "1s", kind = "partition", on = "kv1" },
 ]
 """
 
@@ -56,14 +60,6 @@ def with_cluster(use):
 
 def pid_of_store(engine):
     return engine.api.inspect_container(STORE)["State"]["Pid"]
-
-
-def until_no_helper(engine):
-    """Wait until the helpers have ended by themselves; return those that have not."""
-    deadline = time.monotonic() + 60
-    while helpers(engine) and time.monotonic() < deadline:
-        time.sleep(0.1)
-    return helpers(engine)
 
 
 @pytest.mark.usefixtures("nodes")
@@ -87,23 +83,6 @@ def test_all_clock_faults_are_verified_also_on_a_frozen_and_on_a_restarted_serve
     assert states == ["paused", "running"]
     assert helpers(engine) == []  # the skew stays without them
     assert asyncio.run(ProcessClocks().look(pid_of_store(engine))).measured["wall_ms"] == pytest.approx(5000, abs=100)
-
-
-@pytest.mark.usefixtures("nodes")
-def test_heal_undoes_the_skew_that_a_killed_harness_left(engine):
-    async def skew_and_crash(cluster):
-        assert (await cluster.faults.skew("kv1", 60 * SECOND)).verified
-        os.kill(os.getpid(), signal.SIGKILL)
-
-    pid = pid_of_store(engine)
-    assert with_cluster(skew_and_crash) is None
-    assert until_no_helper(engine) == []
-    assert not has_true_clocks(pid)
-    (in_force,) = as_user(status)["in force"]
-    assert "wall clock of kv1" in in_force
-    assert as_user(lambda: cluster_commands.heal(NAME)) == ExitCode.VALID
-    assert has_true_clocks(pid)  # of the same process
-    assert helpers(engine) == []
 
 
 @pytest.mark.usefixtures("nodes")
@@ -131,7 +110,7 @@ def test_a_helper_shares_only_the_processes_of_its_server_and_is_replaced_if_it_
         engine.api.wait(STORE)
         with pytest.raises(ProcessEnded):
             tracer.change(pid, Update("wall"))
-        assert until_no_helper(engine) == []
+        assert helpers_after_a_while(engine, 0) == []
     finally:
         tracer.close()
 
@@ -139,7 +118,7 @@ def test_a_helper_shares_only_the_processes_of_its_server_and_is_replaced_if_it_
 def test_a_run_without_root_has_a_verified_partition_kill_and_skew(shell):
     """The kill comes while the skew is in force, so the restarted store needs a new helper."""
     (shell.folder / "faults.toml").write_text(SCENARIO)
-    run = ["run", "--scenario", "faults.toml", *SMALLEST, *shell.images]
+    run = ["run", "--scenario", "faults.toml", *TWO_NODES, *shell.images]
     done = subprocess.run(
         [*other_user(), sys.executable, "-m", "quorumquake", *run],
         cwd=shell.folder, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True, timeout=600,

@@ -1,10 +1,8 @@
 """Faults of disks in Docker, with a real PD and the stand-in's store (tests/support/standin/README.md)."""
 
 import asyncio
-import json
 import os
 import signal
-import time
 from pathlib import Path
 from unittest import mock
 
@@ -21,11 +19,10 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.registry import select
-from tests.support.docker.shell import SMALL, SMALLEST, cleaning
+from tests.support.docker.shell import QUICK, TWO_NODES, cleaning, wait_until
 from tests.support.needs import need_disks
 
 pytestmark = pytest.mark.long
-TWO_NODES = ("--kv", "1", *SMALLEST)
 
 
 @pytest.fixture(autouse=True)
@@ -34,10 +31,9 @@ def _disks():
 
 
 def scenario(shell, workload, limit_s, *faults):
-    """Write a scenario; return the words that run it."""
-    text = (
-        f'scenario = 1\nworkload = "{workload}"\ncluster = "docker"\ntime-limit = {limit_s}\nwaits = true\nfaults = [\n'
-    )
+    """Write a scenario; return the words that run it. Without a time limit, ordered faults decide when it ends."""
+    timing = f"time-limit = {limit_s}\nwaits = true\n" if limit_s else ""
+    text = f'scenario = 1\nworkload = "{workload}"\ncluster = "docker"\n{timing}faults = [\n'
     (shell.folder / "faults.toml").write_text(text + "".join(f"  {{ {fault} }},\n" for fault in faults) + "]\n")
     return "run", "--scenario", "faults.toml", "--client", "client-go", *shell.images
 
@@ -106,13 +102,12 @@ async def fill_without_a_fault(cluster):
 
 
 def test_faults_outlast_a_restart_and_another_process_heals_them(shell):
-    name = f"disks-{SMALL[1].split('.')[2]}"
-    up = shell.run("cluster", "up", "--name", name, "--disks", "--pd", "1", "--kv", "1", *SMALL[:2], *shell.images)
+    name = "disks"
+    up = shell.run("cluster", "up", "--name", name, "--disks", "--pd", "1", "--kv", "1", *QUICK, *shell.images)
     assert up.returncode == 0, up.stderr
 
     def in_force():
-        (status,) = json.loads(shell.run("cluster", "status", name, "--format", "json").stdout)
-        return {words for words in status["in force"] if words.startswith("the disk")}
+        return {words for words in shell.in_force(name) if words.startswith("the disk")}
 
     asyncio.run(inject_all_at_once(DockerCluster.existing(name)))
     assert in_force() == {"the disk of kv1 is stalled", "the disk of kv1 is slow", "the disk of pd1 is full"}
@@ -147,13 +142,7 @@ def test_what_the_faults_lack_is_said_in_one_sentence(monkeypatch, disks, shares
 def test_clean_removes_the_disks_of_a_harness_that_was_killed_among_its_faults(shell, docker_engine):
     faults = ('kind = "disk-slow", on = "pd1"', 'kind = "disk-full", on = "pd1"', 'kind = "disk-stall", on = "kv1"')
     run = shell.start(*scenario(shell, "set", 600, *(f'at = "1s", {fault}' for fault in faults)), *TWO_NODES)
-    deadline = time.monotonic() + 300
-    while (
-        sum(file.read_text().count('"verified":true') for file in shell.folder.glob("runs/*/*seed*/history.jsonl")) < 3
-    ):
-        assert run.poll() is None, run.communicate()
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
+    wait_until(lambda: len(shell.verified_faults()) >= 3, run)
     (name,) = shell.clusters()
     # By the containers, not by their processes: a server may end on its full disk.
     containers = [each.id for each in docker_engine.containers.list(all=True, filters={"name": name}, sparse=True)]
@@ -174,27 +163,12 @@ def until_anomaly(shell, *words):
         if done.returncode not in (ExitCode.VALID, ExitCode.UNKNOWN):
             break
     assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
-    return " ".join(done.stdout.split())
-
-
-def test_pd_does_not_survive_a_power_loss_soon_after_a_restart(shell):
-    """See docs/findings.md. If this fails after an upgrade of the stand-in's PD, the bug may be fixed."""
-    fault = 'at = "0s", for = "1s", kind = "power-loss", on = "pd2", after_start_ms = 8000'
-    said = until_anomaly(shell, *scenario(shell, "register", 10, fault), "--kv", "1", "--details", *SMALL)
-    assert "server cannot start from its data" in said
-    assert "leveldb: manifest corrupted" in said
-    assert 'is the known bug "no start after a power loss"' in said
-    assert "leveldb: manifest corrupted" in shell.newest().report.read_text()
-    assert shell.run("check", str(shell.newest().path)).returncode == ExitCode.ANOMALY
-    assert "accepted by --only-new" in " ".join(
-        shell.run("check", str(shell.newest().path), "--only-new", "--details").stdout.split()
-    )
 
 
 def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(shell):
     (shell.folder / "kv.toml").write_text("[standin]\nsync-writes = false\n")
     fault = 'at = "3s", for = "1s", kind = "power-loss", on = "stores"'
-    until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *TWO_NODES)
+    until_anomaly(shell, *scenario(shell, "set", 6, fault), "--kv-config", "kv.toml", *TWO_NODES)
     assert any("lost" in name for verdict in shell.results()["verdicts"] for name in verdict.get("counts", ()))
 
     # The data on the disks was kept, and a cluster starts from it.

@@ -20,14 +20,25 @@ from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM
 from quorumquake.cluster.hosts.docker.objects import find_cluster
 from quorumquake.cluster.hosts.docker.trials import local_capabilities
+from quorumquake.cluster.linux.clock.change import has_true_clocks
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.time import SECOND
 from tests.cluster.linux.namespaces import delay_processes, inside
 from tests.support.docker.shell import cleaning
-from tests.support.docker.without_root import IMAGE, NAME, as_user, engine, helpers, nodes, status
+from tests.support.docker.without_root import (
+    IMAGE,
+    NAME,
+    as_user,
+    engine,
+    helpers,
+    helpers_after_a_while,
+    nodes,
+    status,
+)
 
 __all__ = ["engine", "nodes"]  # fixtures
 
@@ -56,7 +67,7 @@ def open_links(nodes):
     found = set()
     for a, b in (nodes, nodes[::-1]):
         with inside(a.pid, lambda: socket.socket(socket.AF_INET, socket.SOCK_STREAM)) as stream:
-            stream.settimeout(0.3)
+            stream.settimeout(0.3)  # the kernel answers within the call, if at all
             with contextlib.suppress(TimeoutError):
                 with contextlib.suppress(ConnectionRefusedError):  # an answer
                     stream.connect((b.address, b.port))
@@ -186,20 +197,28 @@ def test_a_helper_never_changes_the_network_of_the_host(engine, monkeypatch):
 
 
 def test_a_user_without_root_can_heal_and_remove_what_a_killed_harness_left(engine, nodes):
-    def cut_and_crash():
-        async def use(networks):
-            evidence = await networks.partition(CUT)
-            assert evidence.verified
-            os.kill(os.getpid(), signal.SIGKILL)
+    async def inject_and_crash():
+        cluster = DockerCluster.existing(NAME)
+        cluster.networks.cut_s = 0.1
+        await cluster.find_networks()
+        assert (await cluster.networks.partition(CUT)).verified
+        assert (await cluster.faults.skew("kv1", 60 * SECOND)).verified
+        os.kill(os.getpid(), signal.SIGKILL)
 
-        with_networks(use)
-
-    assert as_user(cut_and_crash) is None
+    pid = engine.api.inspect_container(f"qq-{NAME}-kv1")["State"]["Pid"]
+    assert as_user(lambda: asyncio.run(inject_and_crash())) is None
+    assert not has_true_clocks(pid)
     assert open_links(nodes) == set()
-    assert len(helpers(engine)) == 2
-    assert as_user(status)["in force"] == ["pd1 drops all packets from kv1", "kv1 drops all packets from pd1"]
+    assert len(helpers_after_a_while(engine, 2)) == 2  # that of the clock ends by itself
+    in_force = as_user(status)["in force"]
+    assert [each for each in in_force if "wall clock of kv1" not in each] == [
+        "pd1 drops all packets from kv1",
+        "kv1 drops all packets from pd1",
+    ]
+    assert len(in_force) == 3
     assert as_user(lambda: cluster_commands.heal(NAME)) == ExitCode.VALID
     assert len(open_links(nodes)) == 2
+    assert has_true_clocks(pid)  # of the same process
     assert as_user(status)["in force"] == []
     assert as_user(lambda: cluster_commands.clean(everything=False)) == ExitCode.VALID
     assert find_cluster(engine, NAME) is None

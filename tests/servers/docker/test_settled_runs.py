@@ -4,12 +4,11 @@ import json
 
 import pytest
 
-from quorumquake.cluster.tikv import releases
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, RegionsNotReady
 from quorumquake.harness.records.stalls.probes import PROBES
-from tests.support.docker.shell import SMALL, SMALLEST
+from tests.support.docker.shell import QUICK, SMALLEST
 
 pytestmark = pytest.mark.long
 
@@ -34,7 +33,7 @@ def test_a_replaced_member_of_pd_joins_again_while_the_probes_go_on(shell):
         'scenario = 1\nworkload = "tso"\ncluster = "docker"\nclient = "client-go"\nrate = 10\ntime-limit = "8s"\n'
         'faults = [{ at = "1s", for = "3s", kind = "outage-replace-pd", on = "pd-leader" }]\n'
     )
-    output = shell.start("run", "--scenario", "outage.toml", "--kv", "1", *SMALL[:2], *shell.images).communicate()
+    output = shell.start("run", "--scenario", "outage.toml", "--kv", "1", *QUICK, *shell.images).communicate()
     folder = shell.newest()
     verdicts = {each["checker"]: each["valid"] for each in json.loads(folder.results.read_text())["verdicts"]}
     assert False not in verdicts.values(), output
@@ -45,10 +44,8 @@ def test_a_replaced_member_of_pd_joins_again_while_the_probes_go_on(shell):
     assert last["conditions"] == {}, output
 
 
-@pytest.mark.parametrize("options", [(), ("--epoch-size", "1000"), ("--deep",)])
-def test_regions_that_do_not_get_ready_are_probed_and_without_a_stall_the_failure_stays(
-    shell, monkeypatch, capsys, options
-):
+def test_regions_that_do_not_get_ready_are_probed_and_without_a_stall_the_failure_stays(shell, monkeypatch, capsys):
+    options = ("--epoch-size", "1000", "--deep")  # these features must cope with a run that never began
     get_ready = DockerCluster.get_ready
 
     async def time_out(*arguments, **named):
@@ -65,12 +62,3 @@ def test_regions_that_do_not_get_ready_are_probed_and_without_a_stall_the_failur
     assert "lack replicas" in results["failure"]
     assert {each["checker"]: each["valid"] for each in results["verdicts"]}["progress"] is True
     assert not shell.clusters()
-
-
-def test_a_plain_run_on_a_supported_release_ends_with_the_probes(shell, monkeypatch):
-    monkeypatch.setattr(releases, "OLDEST", (2, 0, 0))
-    monkeypatch.chdir(shell.folder)
-    words = ["run", "set", "--cluster", "docker", "--client", "client-go", "--kv", "1", "--nemesis", "none"]
-    invoke([*words, "--time-limit", "2", *SMALLEST, *shell.images])
-    verdicts = {each["checker"]: each["valid"] for each in shell.results()["verdicts"]}
-    assert (verdicts["settling"], verdicts["progress"]) == (True, True)

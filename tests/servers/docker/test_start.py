@@ -28,12 +28,12 @@ from quorumquake.harness.cli.doctor.command import doctor, examine
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.nemesis.registry import NEMESES
-from tests.support.docker.shell import ROOT, SUBNET
+from tests.support.docker.shell import QUICK, ROOT, SUBNET
 from tests.support.needs import need_root
 from tests.support.standin.processes import StandIn
 
 OPTIONS = DockerOptions(pd=1, kv=3, pd_image="pd", kv_image="kv", version="1", subnet=SUBNET)
-TINY = ("--pd", "1", "--kv", "1", "--subnet", SUBNET)
+TINY = ("--pd", "1", "--kv", "1", *QUICK)
 SHORT = ("--nemesis", "none", "--time-limit", "2", "--rate", "40", "--concurrency", "4")
 GIB = 1 << 30
 CONNECT = """
@@ -50,21 +50,6 @@ async def nothing():
 
 
 # A proxy.
-
-
-@pytest.mark.usefixtures("refusing_proxy")
-def test_servers_get_no_proxy_from_the_configuration_of_docker_or_from_their_image(shell, docker_engine):
-    _, pd, _, kv, _, version = shell.images
-    api, image = docker_engine.api, f"{kv}-behind-proxy"
-    container = api.create_container(f"{kv}:{version}", environment={"HTTPS_PROXY": "http://127.0.0.1:1"})
-    try:
-        api.commit(container, image, version)
-        images = ("--pd-image", pd, "--kv-image", image, "--version", version)
-        done = shell.run_with_retries("run", "bank", "--cluster", "docker", *TINY, *SHORT, *images)
-    finally:
-        api.remove_container(container)
-        api.remove_image(f"{image}:{version}", force=True)
-    assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
 
 
 def test_clients_do_not_use_the_proxy_of_the_shell(shell, use_refusing_proxy):

@@ -11,6 +11,7 @@ import os
 import shutil
 import tarfile
 import tempfile
+import time
 from pathlib import Path
 
 import msgspec
@@ -122,6 +123,14 @@ def helpers(engine):
     """All helpers except those of other clusters on this machine."""
     found = engine.api.containers(all=True, filters={"label": f"{PART}={HELPER_PART}"})
     return [helper for helper in found if helper["Labels"].get(CLUSTER) in (NAME, None)]
+
+
+def helpers_after_a_while(engine, most):
+    """Wait until all but so many helpers have ended by themselves; return those that have not."""
+    deadline = time.monotonic() + 60
+    while len(helpers(engine)) > most and time.monotonic() < deadline:
+        time.sleep(0.1)
+    return helpers(engine)
 
 
 def status():
