@@ -60,7 +60,7 @@ def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine):
     (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
     killed = shell.run("check", str(shell.newest().path), "--known", "known.toml")  # only the other exit remains
     assert killed.returncode == ExitCode.INTERRUPTED, killed.stdout
-    assert {each["checker"]: each["valid"] for each in shell.results()["verdicts"]}["servers"] == "unknown"
+    assert killed.stdout.startswith("Unknown")
     assert "kv3 ended, although no fault had stopped it, at" in said(killed.stdout)
     assert "down until the end" in said(killed.stdout)
 
