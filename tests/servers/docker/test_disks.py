@@ -168,7 +168,7 @@ def until_anomaly(shell, *words):
 def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(shell):
     (shell.folder / "kv.toml").write_text("[standin]\nsync-writes = false\n")
     fault = 'at = "3s", for = "1s", kind = "power-loss", on = "stores"'
-    until_anomaly(shell, *scenario(shell, "set", 6, fault), "--kv-config", "kv.toml", *TWO_NODES)
+    until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *TWO_NODES)
     assert any("lost" in name for verdict in shell.results()["verdicts"] for name in verdict.get("counts", ()))
 
     # The data on the disks was kept, and a cluster starts from it.
