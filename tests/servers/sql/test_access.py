@@ -18,7 +18,9 @@ from tests.cluster.sim.clients import read_now
 from tests.support.beds import SQL
 from tests.support.ports import free_port
 from tests.support.sql.fixtures import on_database, running
-from tests.support.sql.servers import SERVERS, query
+from tests.support.sql.servers import Mariadb, query
+
+pytestmark = pytest.mark.xdist_group("sql")
 
 SECRET = "hunter2"
 PASSWORD = f"{SECRET}@/#é"
@@ -52,7 +54,7 @@ def test_a_password_leaves_the_url_however_it_is_written(password):
 
 def test_the_password_is_in_no_file_and_no_message(sql_server, command_line, tmp_path):
     url = new_user(sql_server).replace("@", f":{PASSWORD}@")
-    words = ["--time-limit", 2, "--rate", 300, "--save-scenario", "saved.toml", "--format", "json"]
+    words = ["--time-limit", 1, "--rate", 300, "--save-scenario", "saved.toml", "--format", "json"]
     code, out, err = command_line("run", "counter", "--cluster", url, *words)
     assert code == 0, err
     assert json.loads(out)["cluster"] == url.replace(f":{PASSWORD}", "")
@@ -101,17 +103,20 @@ def test_the_password_comes_from_where_the_usual_client_has_it(sql_server, sourc
     assert reads_through_the_proxy(url)
 
 
-@pytest.mark.parametrize(
-    ("kind", "verify"),
-    [("postgresql", "sslmode=verify-full&sslrootcert"), ("mariadb", "ssl-mode=VERIFY_IDENTITY&ssl-ca")],
-)
+def verify_name_also_through_the_proxy(url):
+    assert reads_through_the_proxy(url.replace("127.0.0.1", "localhost"))
+    with pytest.raises(EnvironmentFailure, match="certificate"):
+        identify(url)
+
+
+def test_the_name_in_the_certificate_of_postgresql_is_verified(postgresql):
+    verify_name_also_through_the_proxy(f"{postgresql.url}?sslmode=verify-full&sslrootcert={postgresql.certificate}")
+
+
 @SQL
-def test_the_name_in_the_certificate_is_verified_also_through_the_proxy(kind, verify):
-    with running(SERVERS[kind](tls=True)) as server:
-        url = f"{server.url}?{verify}={server.certificate}"
-        assert reads_through_the_proxy(url.replace("127.0.0.1", "localhost"))
-        with pytest.raises(EnvironmentFailure, match="certificate"):
-            identify(url)
+def test_the_name_in_the_certificate_of_mariadb_is_verified():
+    with running(Mariadb(tls=True)) as server:
+        verify_name_also_through_the_proxy(f"{server.url}?ssl-mode=VERIFY_IDENTITY&ssl-ca={server.certificate}")
 
 
 def test_required_tls_never_falls_back(mariadb):

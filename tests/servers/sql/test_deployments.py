@@ -16,13 +16,16 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.other_systems import sql
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge
 from tests.cluster.sim.clients import write
 from tests.servers.sql.test_runs import search
 from tests.support.beds import SQL
 from tests.support.ports import free_port
 from tests.support.sql.commit_race import met_commit_race
 from tests.support.sql.fixtures import on_database, running
-from tests.support.sql.servers import Mariadb, Pgbouncer, Postgresql, Standby, query
+from tests.support.sql.servers import Mariadb, Pgbouncer, Standby, query
+
+pytestmark = pytest.mark.xdist_group("sql")
 
 SESSION = "SELECT name, setting FROM pg_settings UNION ALL SELECT name, statement FROM pg_prepared_statements"
 
@@ -83,7 +86,7 @@ def test_a_run_behind_a_pooler_leaves_the_session_of_others_alone(postgresql, ju
 def test_the_table_behind_a_pooler_is_that_of_the_server(postgresql, command_line):
     with running(Pgbouncer(postgresql, size=5)) as pooler:
         query(pooler.url, "SET default_transaction_isolation = 'read committed'")  # by another application
-        for seconds in (3, 10, 30):  # on a busy machine, a short run may show too little
+        for seconds in (1, 5, 20):  # on a busy machine, a short run may show too little
             words = ["--only", "serializable", "--time-limit", seconds, "--format", "json", "--out", seconds]
             code, out, err = command_line("isolation", pooler.url, *words)
             runs = [read_results(RunFolder.open(file.parent)) for file in Path(str(seconds)).rglob("results.json")]
@@ -101,23 +104,18 @@ def lagging(postgresql):
 
 
 @SQL
-@pytest.mark.parametrize(("workload", "level"), [("append", "serializable"), ("rw-register", "read-committed")])
-def test_a_lagging_standby_raises_no_false_alarm(postgresql, lagging, judged, workload, level):
-    options = {"cluster": postgresql.url, "reader": lagging.url, "isolation": level, "rate": 100, "seed": 1}
-    for seconds in (4, 15, 45):  # on a busy machine, the standby may be too far behind for a short run
-        results, history = judged(workload=workload, time_limit=seconds, **options)
+def test_a_lagging_standby_raises_no_false_alarm(postgresql, lagging, judged):
+    options = {"cluster": postgresql.url, "reader": lagging.url, "isolation": "serializable", "rate": 100, "seed": 1}
+    for seconds in (2, 10, 40):  # on a busy machine, the standby may be too far behind for a short run
+        results, history = judged(workload="append", time_limit=seconds, **options)
         if results.valid != "unknown":
             break
     assert (results.valid, results.claim) == (True, "snapshot-isolation"), results.verdicts
     ok = [op for op in history.ops() if op.type == "ok"]
     sources = {(op.f, *source) for op in ok for source in op.ext.get("read_sources", ())}
     assert sources == {("read", f"127.0.0.1:{lagging.port}", "follower")}
-
-
-@SQL
-def test_the_lag_is_real(postgresql, lagging, judged):
-    options = {"cluster": postgresql.url, "reader": lagging.url, "time_limit": 3, "rate": 100}
-    assert judged(workload="append", model="strict-serializable", **options)[0].valid is False
+    spec = plan_run(make_spec("append", model="strict-serializable", **options)).spec
+    assert judge(history, spec).valid is False  # so the lag was real
 
 
 def test_another_database_is_no_reader(postgresql, command_line, monkeypatch):
@@ -151,19 +149,23 @@ def frozen(server):
 
 
 @SQL
-def test_clients_follow_a_failover_although_the_old_primary_is_only_frozen():
+def test_clients_follow_a_failover_although_the_old_primary_is_only_frozen(postgresql):
+    name = postgresql.new_database().rpartition("/")[2]
+
     async def work(database):
         store = database.store("a")
         await write(store, {b"a": b"1"})
-        while not await asyncio.to_thread(query, new.url, "SELECT 1 FROM pg_tables WHERE tablename = 'quorumquake_kv'"):  # noqa: ASYNC110
+        while not await asyncio.to_thread(query, new, "SELECT 1 FROM pg_tables WHERE tablename = 'quorumquake_kv'"):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
-        with frozen(old):
-            await asyncio.to_thread(query, new.url, "SELECT pg_promote()")
+        with frozen(postgresql):
+            await asyncio.to_thread(query, new, "SELECT pg_promote()")
             with pytest.raises(StoreError, match="no answer within") as caught:
                 await write(store, {b"a": b"2"})
             assert caught.value.definite
             await write(store, {b"a": b"3"})
 
-    with running(Postgresql()) as old, running(Standby(old)) as new:
-        on_database(f"postgresql://root@127.0.0.1:{old.port},127.0.0.1:{new.port}/test1?connect_timeout=600", work)
-        assert query(new.url, "SELECT v FROM quorumquake_kv WHERE k = 'a'") == [(b"3",)]
+    with running(Standby(postgresql)) as standby:
+        new = f"postgresql://root@127.0.0.1:{standby.port}/{name}"
+        hosts = f"127.0.0.1:{postgresql.port},127.0.0.1:{standby.port}"
+        on_database(f"postgresql://root@{hosts}/{name}?connect_timeout=600", work)
+        assert query(new, "SELECT v FROM quorumquake_kv WHERE k = 'a'") == [(b"3",)]

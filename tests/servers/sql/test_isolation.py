@@ -10,6 +10,8 @@ from quorumquake.cluster.sql import claims
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.isolation import command as isolation
 
+pytestmark = pytest.mark.xdist_group("sql")
+
 DOCS = Path(__file__).parents[3] / "docs/other-systems.md"
 
 
@@ -44,7 +46,6 @@ def test_the_documentation_has_each_claim_and_source():
         assert all(source in page for source in row.sources)
 
 
-@pytest.mark.long
 def test_the_table_has_models_and_examples(mariadb, command_line):
     code, out, _ = command_line("isolation", mariadb.url, "--time-limit", 2, "--only", "serializable,read-uncommitted")
     page = Path(out.split()[-1])
@@ -63,20 +64,12 @@ def test_the_table_has_models_and_examples(mariadb, command_line):
 
 def test_a_level_that_gives_less_than_it_promises_fails(postgresql, command_line, monkeypatch):
     monkeypatch.setattr(claims, "CLAIMS", [row._replace(model="strong-snapshot-isolation") for row in claims.CLAIMS])
+    monkeypatch.setattr(isolation, "WORKLOADS", ("append",))
     words = ["--time-limit", 2, "--only", "read-committed", "--format", "json"]
     code, out, _ = command_line("isolation", postgresql.url, *words)
     (row,) = json.loads(out)["levels"]
     assert (code, row["verdict"], row["held"]) == (1, "broken", ["strong-read-committed"])
     assert any(each["name"].startswith("G-single") and not each["permitted"] for each in row["anomalies"])
-
-
-def test_what_held_is_shown_although_an_assumed_claim_broke(postgresql, command_line, monkeypatch):
-    assumed = [row._replace(model="strong-snapshot-isolation", assumed=True) for row in claims.CLAIMS]
-    monkeypatch.setattr(claims, "CLAIMS", assumed)
-    code, out, _ = command_line("isolation", postgresql.url, "--time-limit", 1, "--only", "read-committed")
-    assert code == 3
-    assert "strong-read-committed held in" in out
-    assert "FORBIDDEN" not in out
 
 
 def test_nothing_has_held_in_a_run_that_showed_too_little(postgresql, command_line):

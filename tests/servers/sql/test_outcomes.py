@@ -25,6 +25,8 @@ from tests.cluster.sim.clients import read_now, write
 from tests.support.sql.fixtures import on_database
 from tests.support.sql.servers import query
 
+pytestmark = pytest.mark.xdist_group("sql")
+
 
 def new_keys(count=2):
     return [uuid.uuid4().bytes for _ in range(count)]

@@ -18,6 +18,8 @@ from quorumquake.reports.isolation.result import predicate_rows
 from tests.support.sql.fixtures import running
 from tests.support.sql.servers import Pgbouncer, query
 
+pytestmark = pytest.mark.xdist_group("sql")
+
 ALL = {"PMP", "PMP-write", "G2"}
 # The anomalies that occur according to Hermitage's table. PostgreSQL's read uncommitted is its read committed.
 HERMITAGE = {

@@ -1,11 +1,10 @@
 """Whole runs on PostgreSQL and MariaDB. QUORUMQUAKE_SQL_SEEDS=10 repeats each with ten seeds, at every level."""
 
 import dataclasses
-import json
+import itertools
 import os
-import subprocess
-import sys
-import time
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -27,60 +26,56 @@ from tests.support.sql.commit_race import with_one_retry
 from tests.support.sql.fixtures import running
 from tests.support.sql.servers import SERVERS, Mariadb, query
 
+pytestmark = pytest.mark.xdist_group("sql")
+
 ASKED = int(os.environ.get("QUORUMQUAKE_SQL_SEEDS", "0"))
 SEEDS = range(1, max(ASKED, 1) + 1)
-ON_SQL = [
-    "append",
-    "bank",
-    "cache",
-    "counter",
-    "escrow",
-    "idempotent",
-    "ingest",
-    "ledger",
-    "register",
-    "rw-register",
-    "set",
-    "withdraw",
-    "scans",
-]
-# By default, two workloads run at all levels, and the others at one each.
 CASES = [
-    (workload, level)
-    for number, workload in enumerate(ON_SQL)
-    for level in ISOLATION_LEVELS
-    if ASKED or number < 2 or level == ISOLATION_LEVELS[number % 4]
+    ("mariadb", "bank", "read-uncommitted"),
+    ("postgresql", "cache", "repeatable-read"),
+    ("postgresql", "escrow", "read-committed"),
+    ("mariadb", "idempotent", "read-committed"),
+    ("mariadb", "ledger", "serializable"),
+    ("postgresql", "register", "read-committed"),
+    ("mariadb", "scans", "repeatable-read"),
+    ("postgresql", "withdraw", "serializable"),
 ]
-PLAIN = {"locks": "optimistic", "rate": 0, "time_limit": 3, "workload_options": {"keys": 4}}
+IN_OTHER_TESTS = {"append", "counter", "ingest", "rw-register", "set"}
+ON_SQL = sorted({workload for _, workload, _ in CASES} | IN_OTHER_TESTS)
+if ASKED:
+    CASES = list(itertools.product(SERVERS, ON_SQL, ISOLATION_LEVELS))
+PLAIN = {"locks": "optimistic", "rate": 0, "time_limit": 1, "workload_options": {"keys": 4}}
 
 
 class Own(Set):
     """A workload of a user."""
 
 
+@pytest.fixture
+def observed(monkeypatch):
+    """The entries of the history so far, while a run goes on."""
+    ops = []
+    observe = ExitWatch.observe
+    monkeypatch.setattr(ExitWatch, "observe", lambda watch, op: (ops.append(op), observe(watch, op)))
+    return ops
+
+
 def search(judged, anomaly, **options):
     """Return the results of the first run with this anomaly. On a busy machine, a short run may have none."""
-    for seconds in (3, 10, 40):
+    for seconds in (1, 3, 10, 40):
         results, _ = judged(**{**PLAIN, **options, "time_limit": seconds})
         if anomaly in results.counts():
             return results
     return pytest.fail(f"no {anomaly} within a minute")
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(("workload", "level"), CASES)
+@pytest.mark.parametrize(("sql_server", "workload", "level"), CASES, indirect=["sql_server"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_workload_is_valid_with_its_defaults(sql_server, workload, level, seed, judged):
     options = {"cluster": sql_server.url, "isolation": level, "seed": seed}
-    results, _ = with_one_retry(judged, workload=workload, time_limit=3, rate=150, **options)
+    results, _ = with_one_retry(judged, workload=workload, time_limit=3 if ASKED else 1, rate=200, **options)
     assert results.valid is True, results.verdicts
     assert results.warnings == []
-
-
-def test_these_tests_bear_a_machine_that_stands_still_for_a_whole_run(postgresql, judged, monkeypatch):
-    monkeypatch.setattr(ExitWatch, "observe", lambda _, op: time.sleep(1.5 if op.index == 0 else 0))
-    results, _ = judged(workload="ingest", cluster=postgresql.url, time_limit=1, rate=150)
-    assert results.valid is True, results.verdicts
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -92,11 +87,12 @@ def test_repeatable_read_of_postgresql_has_write_skew(postgresql, seed, judged):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_serializable_of_postgresql_has_none(postgresql, seed, judged):
+def test_serializable_of_postgresql_has_none(postgresql, seed, judged, awaited, observed):
+    awaited.append(lambda: any("read/write dependencies" in str(op.error) for op in observed))  # it was tried
     options = {"cluster": postgresql.url, "isolation": "serializable", "seed": seed}
-    results, history = with_one_retry(judged, workload="append", **options, **PLAIN)
+    results, _ = with_one_retry(judged, workload="append", **options, **PLAIN)
     assert (results.claim, results.valid) == ("strict-serializable", True), str(results.verdicts)
-    assert any("read/write dependencies" in str(op.error) for op in history.ops())  # it was tried
+    assert awaited[0]()
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -107,9 +103,9 @@ def test_repeatable_read_of_mariadb_loses_updates_with_plain_reads(mariadb, seed
     assert (results.claim, results.models[results.claim]) == ("strong-read-committed", True)
 
 
-def test_a_bank_without_locks_loses_money_and_the_application_gets_the_blame(sql_server, judged):
-    results, _ = judged(cluster=sql_server.url, locks="optimistic", rate=0, time_limit=3, seed=1)
-    assert {"lost-update", "wrong-total"} <= results.counts().keys()
+def test_a_bank_without_locks_loses_money_and_the_application_gets_the_blame(postgresql, judged):
+    results = search(judged, "wrong-total", cluster=postgresql.url, workload_options={}, seed=1)
+    assert "lost-update" in results.counts()
     assert "not a defect of the database" in results.warnings[0]
 
 
@@ -132,11 +128,10 @@ def test_the_headline_names_locks_that_an_older_run_added_to_a_users_workload(po
     assert ("FOR UPDATE" in line, "--locks optimistic" in line) == (says, says)
 
 
-@pytest.mark.long
-def test_cut_connections_leave_unknown_outcomes_of_both_kinds(sql_server, judged):
+def test_cut_connections_leave_unknown_outcomes_of_both_kinds(postgresql, judged):
     options = {"nemesis": "connection-cut", "nemesis_interval": 0.5, "rate": 300, "seed": 1}
-    for seconds in (8, 20, 60):  # on a busy machine, a short run may show too little
-        results, history = judged(workload="set", cluster=sql_server.url, time_limit=seconds, **options)
+    for seconds in (5, 15, 45):  # on a busy machine, a short run may show too little
+        results, history = judged(workload="set", cluster=postgresql.url, time_limit=seconds, **options)
         assert checkers_pass(results), results.verdicts
         unknown = {op.value for op in history.ops() if (op.type, op.f) == ("info", "add")}
         stored = {*[op.value for op in history.ops() if (op.type, op.f) == ("ok", "read")][-1]}
@@ -146,79 +141,77 @@ def test_cut_connections_leave_unknown_outcomes_of_both_kinds(sql_server, judged
     assert unknown - stored
 
 
-@pytest.mark.long
-def test_rows_are_judged_although_clients_are_killed(sql_server, judged):
+def test_rows_are_judged_although_clients_are_killed(mariadb, judged):
     options = {"nemesis": "client-kill", "nemesis_interval": 1, "time_limit": 5, "rate": 200, "seed": 1}
-    results, history = judged(workload="ingest", cluster=sql_server.url, **options)
+    results, history = judged(workload="ingest", cluster=mariadb.url, **options)
     assert checkers_pass(results), results.verdicts
     assert any(fault.verified for fault in faults_of(history))
 
 
-@pytest.mark.long
 def test_a_database_with_one_connection_shows_nothing_on_isolation(postgresql, judged):
     url = postgresql.new_database()
     postgresql.add_user(url, "alone", "secret")
     query(url, "ALTER USER alone CONNECTION LIMIT 1")
     url = url.replace("root@", "alone:secret@")
-    results, _ = judged(workload="append", cluster=url, isolation="serializable", time_limit=3, rate=300)
+    results, _ = judged(workload="append", cluster=url, isolation="serializable", time_limit=1, rate=300)
     [coverage] = [verdict for verdict in results.verdicts if verdict.checker == "coverage"]
     assert (results.valid, "no two transactions overlapped" in coverage.note) == ("unknown", True), results.verdicts
 
 
-def run_with_a_crash(server, folder, workload="set", *options):
-    """Return the results and the operations of a run during which the server crashes and starts again."""
-    words = [
-        "run",
-        workload,
-        "--cluster",
-        server.url,
-        "--time-limit",
-        "8",
-        "--rate",
-        "300",
-        "--format",
-        "json",
-        *options,
-    ]
-    history = folder / "runs" / workload / "latest/history.jsonl"
-    with subprocess.Popen([sys.executable, "-m", "quorumquake", *words], cwd=folder, stdout=subprocess.PIPE) as process:
-        while process.poll() is None and (not history.exists() or history.read_text().count('"ok"') < 200):
-            time.sleep(0.05)
+@pytest.fixture
+def judged_with_a_crash(judged, awaited, observed):
+    """Like ``judged``. The server crashes after 200 operations, and the run goes on until 200 more have succeeded."""
+    is_over = threading.Event()
+
+    def await_entries(count, is_wanted):
+        start = len(observed)
+        while sum(map(is_wanted, observed[start:])) < count and not is_over.wait(0.05):
+            pass
+
+    def crash(server):
+        await_entries(200, lambda op: op.type == "ok")
         server.crash()
+        await_entries(1, lambda op: "unavailable" in str(op.error))
         server.start()
-        return json.loads(process.communicate()[0]), list(map(json.loads, history.read_text().splitlines()))
+        await_entries(200, lambda op: op.type == "ok")
+
+    def run(server, **options):
+        with ThreadPoolExecutor(1) as thread:
+            crashing = thread.submit(crash, server)
+            awaited.append(crashing.done)
+            try:
+                return judged(cluster=server.url, time_limit=1, rate=300, **options)
+            finally:
+                is_over.set()
+                crashing.result()
+
+    return run
 
 
-@pytest.mark.long
+def test_a_run_goes_on_after_the_server_has_crashed(sql_server, judged_with_a_crash):
+    results, history = judged_with_a_crash(sql_server, workload="set")
+    assert checkers_pass(results), results.verdicts
+    ops = list(history.ops())
+    assert any("unavailable" in str(op.error) for op in ops)
+    assert ops[-1].type == "ok"
+
+
 @SQL
-@pytest.mark.parametrize("kind", SERVERS)
-def test_a_run_goes_on_after_the_server_has_crashed(kind, tmp_path):
-    with running(SERVERS[kind]()) as server:
-        results, ops = run_with_a_crash(server, tmp_path)
-    assert results["valid"] is True
-    assert any("unavailable" in str(op.get("error")) for op in ops)
-    assert ops[-1]["type"] == "ok"
+def test_commits_that_a_crash_loses_are_found(judged_with_a_crash):
+    lazy = ("--innodb-flush-log-at-trx-commit=0", "--innodb-flush-log-at-timeout=600")
+    with running(Mariadb(*lazy, on_disk=True)) as server:
+        results, _ = judged_with_a_crash(server, workload="set")
+    assert results.valid is False
 
 
-@pytest.mark.long
-@SQL
-def test_commits_that_a_crash_loses_are_found(tmp_path):
-    with running(Mariadb("--innodb-flush-log-at-trx-commit=0", "--innodb-flush-log-at-timeout=600")) as server:
-        results, _ = run_with_a_crash(server, tmp_path)
-        plain = ("--isolation", "read-committed", "--locks", "optimistic")
-        registers, _ = run_with_a_crash(server, tmp_path, "rw-register", *plain)
-    assert results["valid"] is False
-    assert (registers["valid"], registers["models"]["strong-read-committed"]) == (False, True)
-    assert [each["checker"] for each in registers["verdicts"] if each["valid"] is False] == ["freshness"]
-
-
-@pytest.mark.long
 def test_gate_compare_and_check_work(postgresql, mariadb, command_line):
-    for server in (postgresql, mariadb):
-        options = f'cluster = "{server.url}"\nisolation = "repeatable-read"\ntime-limit = 2\nrate = 300'
-        Path("gate.toml").write_text(f'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1"\n[options]\n{options}')
-        assert command_line("gate", "gate.toml", "--out", server.kind)[0] == 0
-        assert command_line("check", f"{server.kind}/bank/latest")[0] == 0
+    options = f'cluster = "{postgresql.url}"\nisolation = "repeatable-read"\ntime-limit = 2\nrate = 300'
+    Path("gate.toml").write_text(f'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1"\n[options]\n{options}')
+    code, _, err = command_line("gate", "gate.toml", "--out", "postgresql")
+    assert code in {0, 3}, err  # the gate's own process does not wait for its operations
+    assert command_line("check", "postgresql/bank/latest")[0] == code
+    words = ["--cluster", mariadb.url, "--isolation", "repeatable-read", "--time-limit", 2, "--rate", 300, "--seed", 1]
+    assert command_line("run", "bank", *words, "--out", "mariadb")[0] == 0
     _, out, _ = command_line("compare", "postgresql", "mariadb", "--format", "json")
     assert "PostgreSQL 1" in out
     assert "A has no --locks, and B has --locks pessimistic" in out

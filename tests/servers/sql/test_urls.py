@@ -9,6 +9,8 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from tests.conftest import checkers_pass
 from tests.support.sql.servers import query
 
+pytestmark = pytest.mark.xdist_group("sql")
+
 
 @pytest.fixture(autouse=True)
 def _environment_counts_anew():
@@ -88,7 +90,7 @@ def test_a_url_of_a_console_works_in_its_schema_and_the_rest_is_named(postgresql
     query(plain, 'CREATE SCHEMA "Shop"')
     more = "schema=Shop&connect_timeout=30&keepalives=1&channel_binding=prefer&application_name=ci@home"
     url = f"{plain.replace('://', '+psycopg://')}?{more}"
-    results, _ = judged(workload="counter", cluster=url, time_limit=2, rate=300)
+    results, _ = judged(workload="counter", cluster=url, time_limit=1, rate=300)
     assert checkers_pass(results)
     assert results.warnings == ["these parameters of the URL are ignored: keepalives, channel_binding"]
     assert query(plain, "SELECT schemaname FROM pg_tables WHERE tablename = 'quorumquake_kv'") == [("Shop",)]

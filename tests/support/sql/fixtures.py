@@ -1,4 +1,7 @@
-"""One server of each product for all tests of a process. Runs have keys of their own."""
+"""One server of each product for all tests of a process. Runs have keys of their own.
+
+The tests are in the xdist group "sql", so that only one process starts the servers.
+"""
 
 import contextlib
 

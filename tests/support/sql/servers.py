@@ -17,6 +17,7 @@ from tests.support.beds import require_bed
 from tests.support.ports import free_port
 
 START_S = 120
+MEMORY = Path("/dev/shm")
 
 
 def find_program(name):
@@ -25,6 +26,11 @@ def find_program(name):
     if found is None:
         raise FileNotFoundError("SQL servers: install them (apt install postgresql mariadb-server pgbouncer openssl)")
     return found
+
+
+def _folder_in_memory():
+    """Return a folder that spares a new server seconds of syncs, or None if there is too little room."""
+    return MEMORY if os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free > 2 << 30 else None
 
 
 def query(url, *statements):
@@ -41,10 +47,14 @@ def query(url, *statements):
 
 
 class Server:
-    """A server that runs during a ``with`` block. With ``tls`` it has a certificate for the name localhost."""
+    """A server that runs during a ``with`` block. With ``tls`` it has a certificate for the name localhost.
 
-    def __init__(self, *options, tls=False):
+    Its files are in memory unless ``on_disk``. There MariaDB maps its log, and so loses nothing in a crash.
+    """
+
+    def __init__(self, *options, tls=False, on_disk=False):
         self._options, self._tls = options, tls
+        self._parent = None if on_disk else _folder_in_memory()
         self._numbers = itertools.count(1)
         self._user = "nobody" if os.geteuid() == 0 else None  # both refuse to run as root
         self.port = free_port()
@@ -52,7 +62,8 @@ class Server:
     def __enter__(self):
         require_bed("sql")
         with contextlib.ExitStack() as stack:
-            self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="qq-sql-")))
+            folder = tempfile.TemporaryDirectory(prefix="qq-sql-", dir=self._parent)
+            self.folder = Path(stack.enter_context(folder))
             self.data, self.certificate, self.key = (self.folder / name for name in ("data", "cert.pem", "key.pem"))
             if self._user:
                 shutil.chown(self.folder, self._user)
