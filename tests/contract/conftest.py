@@ -11,20 +11,23 @@ from tests.support.beds import SQL
 from tests.support.sql.servers import SERVERS
 
 CLIENTS = ("tikv-client", "client-go")
-STAND_INS = {"world": "standin", "world_of_three": "standin_of_three"}
+STAND_INS = {"world": "standin", "world_of_three": "shared_standin_of_three"}
 
 
 def pytest_generate_tests(metafunc):
     if "world_with_modes" in metafunc.fixturenames:
         worlds = [("sim", ""), *[("real", "client-go")] * bool(metafunc.config.getoption("--contract-cluster"))]
         metafunc.parametrize("world_with_modes", worlds, indirect=True, ids=_name)
+    if "patient_world" in metafunc.fixturenames:
+        real = [("real", client) for client in CLIENTS if metafunc.config.getoption("--contract-cluster")]
+        metafunc.parametrize("patient_world", [("sim", ""), *real], indirect=True, ids=_name)
     for fixture in STAND_INS.keys() & set(metafunc.fixturenames):
         long = [pytest.mark.servers, pytest.mark.xdist_group("standin")]
         worlds = [("sim", "")]
         worlds += [pytest.param(("standin", "tikv-client"), marks=[*long, pytest.mark.tikv_client])]
         worlds += [pytest.param(("standin", "client-go"), marks=long)]
         if not metafunc.definition.get_closest_marker("tikv_only"):
-            worlds += [pytest.param(("sql", kind), marks=SQL) for kind in SERVERS]
+            worlds += [pytest.param(("sql", kind), marks=[SQL, pytest.mark.xdist_group("sql")]) for kind in SERVERS]
         if metafunc.config.getoption("--contract-cluster"):
             worlds += [("real", client) for client in CLIENTS]
         metafunc.parametrize(fixture, worlds, indirect=True, ids=_name)
@@ -58,6 +61,12 @@ def _world(request):
 @pytest.fixture
 def world(request):
     """A cluster of at least one store."""
+    return _world(request)
+
+
+@pytest.fixture
+def patient_world(request):
+    """The same for a test that takes half a minute of real time, and so leaves out the stand-in."""
     return _world(request)
 
 

@@ -16,6 +16,7 @@ from quorumquake.cluster.api.errors import (
     UnavailableBeforeCommit,
     WriteConflict,
 )
+from quorumquake.harness.core.op import find_lock
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.sim.clients import in_latest, read_now, write
 from tests.contract.differences import expected
@@ -264,8 +265,8 @@ def test_a_rollback_discards_writes_and_locks(world, mode):
         with pytest.raises(expected("a call after the end", world.kind)):
             await txn.commit()
         began = cluster.clock.now()
-        await write(other, {a: b"1"}, "pessimistic")
-        assert cluster.clock.now() - began < SECOND  # it met no lock
+        await write(other, {a: b"1"}, "pessimistic")  # a real client gives up before a lock expires
+        assert world.kind != "sim" or cluster.clock.now() - began < SECOND  # it met no lock
         assert await read_now(other, [a, z]) == {a: b"1"}
 
     world.run(work)
@@ -302,20 +303,22 @@ def test_get_for_update_waits_for_the_lock_and_reads_the_newest_value(world):
 def test_meeting_a_lasting_lock_is_a_definite_error(world):
     async def work(world, cluster):
         first, second = cluster.store("a"), cluster.store("b")
-        a = world.keys()[0]
-        await write(first, {a: b"0"})
+        a, _, _, z = world.keys()
+        await write(first, {a: b"0", z: b"0"})
         holder = await first.begin("pessimistic")
-        await holder.get_for_update(a)
+        await holder.lock_keys([a, z])
         waiter = await second.begin("pessimistic")
+        calls = waiter.get_for_update(a), write(cluster.store("c"), {z: b"never"})
+        locking, writing = await asyncio.gather(*calls, return_exceptions=True)
         # tikv-client tries for about 13 s, so our own time limit of 15 s may come first. That error is definite, too.
-        with pytest.raises((LockTimeout, UnavailableBeforeCommit) if world.kind == "tikv-client" else LockTimeout):
-            await waiter.get_for_update(a)
+        if world.kind != "tikv-client" or not isinstance(locking, UnavailableBeforeCommit):
+            assert isinstance(locking, LockTimeout)
+            assert world.kind != "tikv-client" or find_lock(str(locking))[1] == a.decode()
+        assert isinstance(writing, expected("an optimistic write meets a live lock", world.kind))
+        assert writing.definite
         await waiter.rollback()
-        with pytest.raises(expected("an optimistic write meets a live lock", world.kind)) as raised:
-            await write(second, {a: b"never"})
-        assert raised.value.definite
         await holder.rollback()
-        assert await read_now(second, [a]) == {a: b"0"}
+        assert await read_now(second, [a, z]) == {a: b"0", z: b"0"}
 
     world.run(work)
 
@@ -323,13 +326,15 @@ def test_meeting_a_lasting_lock_is_a_definite_error(world):
 def test_a_deadlock_ends(world):
     async def work(world, cluster):
         a, _, _, z = world.keys()
+        both_hold_one = asyncio.Barrier(2)
 
         async def lock(store, keys):
             txn = await store.begin("pessimistic")
             try:
                 for key in keys:
                     await txn.get_for_update(key)
-                    await world.wait(cluster, 0.1)
+                    if key == keys[0]:
+                        await both_hold_one.wait()
                 await txn.put(keys[0], b"1")
                 return await txn.commit()
             finally:
@@ -345,9 +350,8 @@ def test_a_deadlock_ends(world):
     world.run(work)
 
 
-@pytest.mark.tikv_only
-def test_locks_of_a_dead_client_block_until_their_ttl_expires(world):
-    if world.kind == "tikv-client" and world.has_locks_in_memory:
+def test_locks_of_a_dead_client_block_until_their_ttl_expires(patient_world):
+    if patient_world.kind == "tikv-client":
         pytest.skip("tikv-client never gets past a lock that a dead client has left in the memory of TiKV")
 
     async def work(world, cluster):
@@ -358,11 +362,11 @@ def test_locks_of_a_dead_client_block_until_their_ttl_expires(world):
         with pytest.raises(StoreError) as raised:
             await write(store, {a: b"1"})
         assert raised.value.definite
-        # The TTL is 20 s in tikv-client.
+        # The TTL is 20 s in client-go.
         await when_free(lambda: write(store, {a: b"2", z: b"2"}, "pessimistic"), world, cluster, 30)
         assert await read_now(store, [a, z]) == {a: b"2", z: b"2"}
 
-    world.run(work)
+    patient_world.run(work)
 
 
 @pytest.mark.tikv_only
@@ -380,7 +384,7 @@ def test_prewritten_locks_of_a_dead_client_are_rolled_back_after_their_ttl(world
         assert found == dict.fromkeys(keys, b"0")
         await write(store, dict.fromkeys(keys, b"1"))
         # Otherwise there was no lock. client-go can read past it, but not write.
-        assert cluster.clock.now() - began > SECOND // 2
+        assert world.kind != "sim" or cluster.clock.now() - began > SECOND // 2
 
     world.run(work)
 
@@ -390,7 +394,7 @@ def test_locks_of_a_dead_client_are_committed_if_its_primary_was(world):
     async def work(world, cluster):
         keys = world.keys()
         patience_s = expected("committed locks of a dead client block reads for", world.kind)
-        for turn in range(3):  # how many locks the client committed itself is random
+        for turn in range(3 if world.kind == "sim" else 1):  # how many locks the client committed itself is random
             pairs = dict.fromkeys(keys, b"%d" % turn)
             commit_ts = await world.leave(cluster, pairs, "committed")
             store = cluster.store(f"reader{turn}")

@@ -35,12 +35,10 @@ class World:
     Attributes:
         kind: ``sim`` or the name of a client library, as in ``differences``.
         can_lose_commits: whether a client can be stopped between its prewrite and its commit.
-        has_locks_in_memory: whether the stores may keep pessimistic locks only in memory, as TiKV does by default.
     """
 
     kind: str
     can_lose_commits = True
-    has_locks_in_memory = False
 
     def __init__(self) -> None:
         self._used: list[bytes] = []
@@ -145,7 +143,6 @@ class ClientWorld(World):
     """A running cluster, used through a client library in a separate process."""
 
     can_lose_commits = False
-    has_locks_in_memory = True
 
     def __init__(self, url: str, client: str) -> None:
         super().__init__()
@@ -234,7 +231,6 @@ class StandInWorld(ClientWorld):
     """The stand-in, which says nothing about TiKV itself."""
 
     can_lose_commits = True
-    has_locks_in_memory = False
 
     def __init__(self, standin: StandIn, client: str) -> None:
         super().__init__(standin.url, client)

@@ -12,11 +12,11 @@ from quorumquake.cluster.tikv.clients.client_go.store import GoStore, GoStores
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("feed-client")]
 
 
-def with_store(standin, work, access=PLAIN):
+def with_store(standin, work, access=PLAIN, limit_s=60):
     async def run():
         stores = GoStores([standin.url.removeprefix("pd://")], access=access)
         try:
-            await asyncio.wait_for(work(stores.open()), 60)
+            await asyncio.wait_for(work(stores.open()), limit_s)
         finally:
             await stores.close()
 

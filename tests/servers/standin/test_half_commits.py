@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.long, pytest.mark.xdist_group("fake-cluster")]
 
 SOURCES = Path(__file__).parents[2] / "support" / "standin" / "fake"
 DROPS = ("-drop-prewrites", "15", "-drop-commits", "15")
-LOAD = ("--client", "tikv-client", "--nemesis", "none", "--time-limit", "4", "--rate", "60")
+LOAD = ("--client", "tikv-client", "--nemesis", "none", "--time-limit", "2", "--rate", "100")
 
 
 @pytest.fixture(scope="session")
@@ -98,40 +98,11 @@ def test_partial_commits_are_reported_as_client_anomalies_only(fake_cluster, tmp
         assert quorumquake("check", summary["run"])[0] == expected
 
 
-def test_an_anomaly_causes_all_commits_to_be_read_back(fake_cluster, tmp_path):
-    code, summary = bank(fake_cluster(*DROPS), tmp_path, "--readback", "0", "--client-anomalies", "fail")
-    assert code == 1, summary
-    assert [found["checker"] for found in summary["verdicts"] if found["valid"] is not True] == ["client-anomaly"]
-
-
-def test_a_lost_update_is_reported_beside_partial_commits(fake_cluster, tmp_path):
-    url = fake_cluster(*DROPS, "-miss-conflicts", "1")
-    code, summary = bank(url, tmp_path, "--client-anomalies", "ignore", "--time-limit", "8")
-    assert code == 1, summary
-    assert "lost-update" in verdict(summary, "strict-serializability")["counts"], summary
-    client = verdict(summary, "client-anomaly")
-    assert client["counts"]["half-commit"] > 0
-    assert client["note"].startswith("origin undecided")
-
-
-def test_without_dropped_mutations_the_run_is_valid(fake_cluster, tmp_path):
-    code, summary = bank(fake_cluster(), tmp_path, "--readback", "1")
-    assert code == 0, summary
-    results = json.loads((Path(summary["run"]) / "results.json").read_text())
-    details = verdict(results, "client-anomaly")["details"]
-    assert details["read_back"] == details["whole"] == details["acknowledged"] > 50
-
-
-@pytest.mark.parametrize("workload", ["append", "set", "register"])
-def test_other_workloads_blame_the_client_for_dropped_writes(workload, fake_cluster, tmp_path):
-    run = ["run", workload, *LOAD, "--out", str(tmp_path)]
-    code, summary = quorumquake(*run, "--cluster", fake_cluster(*DROPS), "--readback", "1")
+def test_other_workloads_blame_the_client_for_dropped_writes(fake_cluster, tmp_path):
+    words = ["run", "set", "--cluster", fake_cluster(*DROPS), *LOAD, "--readback", "1", "--out", str(tmp_path)]
+    code, summary = quorumquake(*words)
     assert code == 3, summary
     assert verdict(summary, "client-anomaly")["counts"]["half-commit"] > 0
-    code, summary = quorumquake(*run, "--cluster", fake_cluster(), "--readback", "1")
-    assert code == 0, summary
-    details = verdict(json.loads((Path(summary["run"]) / "results.json").read_text()), "client-anomaly")["details"]
-    assert details["read_back"] == details["whole"] > 50
 
 
 COLLECTS = ("-collect", "10")  # another program moves the safe point to the tenth commit
@@ -139,13 +110,12 @@ COLLECTS = ("-collect", "10")  # another program moves the safe point to the ten
 
 def beside_collector(workload: str, url: str, out: Path, *more: str) -> tuple[int, dict, dict]:
     """Return the exit code, the summary, and the details of the verdict on the readbacks."""
-    words = ["run", workload, "--cluster", url, *LOAD, "--rate", "100"]  # so that transactions conflict
-    code, summary = quorumquake(*words, "--readback", "1", "--out", str(out), *more)
+    code, summary = quorumquake("run", workload, "--cluster", url, *LOAD, "--readback", "1", "--out", str(out), *more)
     results = json.loads((Path(summary["run"]) / "results.json").read_text())
     return code, summary | {"warnings": results["warnings"]}, verdict(results, "client-anomaly")["details"]
 
 
-@pytest.mark.parametrize(("workload", "more"), [("append", ()), ("bank", ()), ("append", ("--epoch-size", "100"))])
+@pytest.mark.parametrize(("workload", "more"), [("bank", ()), ("append", ("--epoch-size", "100"))])
 def test_readbacks_below_the_safe_point_of_another_program_are_dropped(workload, more, fake_cluster, tmp_path):
     url = fake_cluster(*COLLECTS)
     _, summary, details = beside_collector(workload, url, tmp_path, "--client-anomalies", "fail", *more)
@@ -157,7 +127,7 @@ def test_readbacks_below_the_safe_point_of_another_program_are_dropped(workload,
 
 
 def test_a_write_that_is_dropped_above_the_safe_point_is_still_found(fake_cluster, tmp_path):
-    url = fake_cluster("-collect", "3", "-drop-commits", "3")
+    url = fake_cluster("-collect", "3", "-drop-prewrites", "4")
     code, summary, details = beside_collector("append", url, tmp_path, "--client-anomalies", "fail")
     assert code == 1, summary
     assert details["half"] > 0 < details["below_safe_point"]

@@ -9,6 +9,7 @@ import pytest
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.plain_keys import plain_keys
 from quorumquake.cluster.tikv.run_marks import marked
+from tests.servers.standin.test_request_faults import all_commits, write_keys
 from tests.support.forked import quorumquake
 from tests.support.standin.certificates import Authority
 from tests.support.standin.processes import StandIn
@@ -61,10 +62,14 @@ def test_the_command_deletes_only_on_request_and_only_what_no_run_uses(secure, t
 
     async def leave_lock():
         stores = GoStores([cluster.pd_address], access=access)
-        holder = await stores.open().begin("pessimistic")
-        await holder.get_for_update(OLD + b"locked")
+        store, held = stores.open(), await all_commits([cluster.pd_address], access)
+        await store.hold_requests(held)
+        commit = asyncio.create_task(write_keys(store, OLD + b"locked"))
+        while not await store.hold_requests(held):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
         await stores.close()  # kills the client
+        await asyncio.gather(commit, return_exceptions=True)
 
     asyncio.run(leave_lock())
-    call("run", "bank", "--time-limit", "2", "--rate", "20", "--concurrency", "2", "--client", "client-go")
+    call("run", "bank", "--time-limit", "1", "--rate", "20", "--concurrency", "2", "--client", "client-go")
     asyncio.run(main())

@@ -10,6 +10,7 @@ import time
 import pytest
 
 from quorumquake.cluster.api.requests import SENDING_PROCESS
+from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.tap.store import WatchedStores
@@ -87,9 +88,9 @@ def test_ctrl_c_leaves_no_lock_below_the_prefix(standin, tmp_path):
     assert standin.in_client(work, client="client-go") == 0
 
 
-async def all_commits(pd_addresses):
+async def all_commits(pd_addresses, access=PLAIN):
     """Return the names by which ``hold_requests`` holds every commit."""
-    api = PdApi(pd_addresses)
+    api = PdApi(pd_addresses, access=access)
     try:
         return [f"commit at {each.address}" for each in await api.stores()]
     finally:

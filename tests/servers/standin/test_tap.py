@@ -18,6 +18,8 @@ from quorumquake.harness.core.op import CLIENT_SAID
 from quorumquake.harness.records.library import NOTED_MISTAKES
 from quorumquake.harness.system.aio import run_in_real_time
 
+pytestmark = pytest.mark.xdist_group("tap")
+
 
 def is_upheld(mistake):
     """Return whether the check upholds a mistake, by its facts unless it is a failure."""

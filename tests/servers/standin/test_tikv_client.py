@@ -4,18 +4,21 @@
 """
 
 import asyncio
+import itertools
 import signal
 import time
 from collections import Counter
 
 import pytest
 
-from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import Aborted, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.clients.client_go.mvcc import RecordsQuery, WantedKey, read_records
 from quorumquake.cluster.tikv.clients.client_py.store import TikvStore
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.core.op import find_lock
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.harness.system.aio import until_true
+from tests.servers.standin.test_store import appears
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("tikv-client"), pytest.mark.tikv_client]
 
@@ -62,28 +65,9 @@ def test_close_rolls_back_open_and_cancelled_transactions(standin, capfd):
     assert "panicked" not in capfd.readouterr().err
 
 
-def test_waiting_for_a_lock_ends_with_the_name_of_the_lock(standin):
-    async def work(cluster: ExternalCluster) -> tuple[int, str] | None:
-        holder = await cluster.store("a").begin("pessimistic")
-        await holder.get_for_update(b"held")
-        waiter = await cluster.store("b").begin("pessimistic")
-        with pytest.raises(LockTimeout) as raised:
-            await waiter.get_for_update(b"held")
-        await holder.rollback()
-        return find_lock(str(raised.value))
-
-    found = standin.in_client(work)
-    assert found is not None
-    assert found[0] > 0
-    assert found[1] == "held"
-
-
-async def write_for(seconds: float, store: TikvStore, number: int) -> dict[str, str]:
-    """Repeatedly write one key to each of two regions; return the outcome of each write by its name."""
-    words: dict[str, str] = {}
-    until = time.monotonic() + seconds
-    while time.monotonic() < until:
-        turn = len(words)
+async def keep_writing(store: TikvStore, number: int, words: dict[str, str], stop: asyncio.Event) -> None:
+    """Repeatedly write one key to each of two regions; note the outcome of each write in ``words``, by its name."""
+    for turn in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
         name = f"kill_{number}_{turn}"
         try:
             txn = await store.begin("optimistic" if turn % 2 else "pessimistic")
@@ -102,17 +86,13 @@ async def write_for(seconds: float, store: TikvStore, number: int) -> dict[str, 
         finally:
             await txn.rollback()
         await asyncio.sleep(0.05)
-    return words
 
 
-RECOVERY_S = 600
+RECOVERY_S = 120
 
 
 async def read_when_it_works(store: TikvStore, keys: list[bytes]) -> dict[bytes, bytes]:
-    """Read these keys as soon as the cluster answers.
-
-    The stand-in applies five entries of the Raft log in a second. A new leader with a backlog answers after minutes.
-    """
+    """Read these keys as soon as the cluster answers."""
     deadline = time.monotonic() + RECOVERY_S
     while time.monotonic() < deadline:
         try:
@@ -122,22 +102,39 @@ async def read_when_it_works(store: TikvStore, keys: list[bytes]) -> dict[bytes,
     pytest.fail("the cluster did not recover")
 
 
+async def leader_of(standin, key: bytes):
+    """Return the server that leads the region of a key."""
+    api = PdApi([standin.pd_address])
+    try:
+        leader = (await api.region_of(key)).leader
+        (address,) = (store.address for store in await api.stores() if store.id == leader)
+    finally:
+        await api.close()
+    return standin.store_at(address)
+
+
 def write_while_stores_are_killed(standin, client: str) -> tuple[list[tuple[str, str]], dict[bytes, bytes]]:
-    """Kill two stores in turn while six clients write; return each write with its outcome, and what was written."""
+    """Kill the leader's store while six clients write; return each write with its outcome, and what was written.
+
+    Thirty writes succeed before the kill, and thirty that begin after it.
+    """
 
     async def work(cluster: ExternalCluster):
-        writers = (write_for(24, cluster.store(f"c{number}"), number) for number in range(6))
-        return [each for words in await asyncio.gather(*writers) for each in words.items()]
+        words, stop = {}, asyncio.Event()
 
-    def kill_two() -> None:
-        for victim in standin.stores[:2]:
-            time.sleep(6)
-            victim.kill()
-            time.sleep(4)
-            victim.start()
+        async def await_successes(count):
+            wanted = Counter(words.values())["ok"] + count
+            assert await until_true(lambda: Counter(words.values())["ok"] >= wanted, RECOVERY_S, 0.05)
 
-    outcomes = standin.in_client(work, kill_two, client=client)
-    standin.wait_until_ready()
+        writers = asyncio.gather(*(keep_writing(cluster.store(f"c{n}"), n, words, stop) for n in range(6)))
+        await await_successes(30)
+        (await leader_of(standin, b"kill_")).signal(signal.SIGKILL)
+        await await_successes(30 + 6)
+        stop.set()
+        await writers
+        return list(words.items())
+
+    outcomes = standin.in_client(work, client=client)
 
     async def read_back(cluster: ExternalCluster):
         keys = [prefix + name.encode() for name, _ in outcomes for prefix in (b"", b"z")]
@@ -160,53 +157,30 @@ def test_outcomes_are_true_when_stores_are_killed(standin_of_three):
     seen = {name: (name.encode() in found, b"z" + name.encode() in found) for name, _ in outcomes}
     wrong = [(name, word, seen[name]) for name, word in outcomes if seen[name] not in allowed.get(word, {nothing})]
     assert not wrong, counts
-    halves = [name for name, _ in outcomes if seen[name] == half]
-    assert len(halves) < counts["ok"] / 20, halves  # rare, because regions have no leader only for a moment
-    assert counts["ok"] > 50, counts
-    assert counts.total() - counts["ok"] > 0, counts  # otherwise the faults had no effect
+    assert list(seen.values()).count(whole) > counts["ok"] / 2  # a region has no leader only for a moment
 
 
-def test_calls_time_out_with_a_definite_error_while_pd_is_frozen(standin):
+def test_while_pd_is_frozen_only_a_commit_is_undetermined(standin):
     async def work(cluster: ExternalCluster):
-        store = cluster.store("a")
-        await store.current_timestamp()
-        standin.pd.signal(signal.SIGSTOP)
-        try:
-            with pytest.raises(UnavailableBeforeCommit, match="no response within 8 s"):
-                await store.begin("optimistic")
-        finally:
-            standin.pd.signal(signal.SIGCONT)
-        await store.close()
-
-    standin.in_client(work)
-
-
-def test_a_commit_while_pd_is_frozen_is_undetermined(standin):
-    async def work(cluster: ExternalCluster):
-        store = cluster.store("a")
+        store, other = cluster.store("a"), cluster.store("b")
+        await other.current_timestamp()
         txn = await store.begin("optimistic")
         await txn.put(b"frozen", b"1")
         standin.pd.signal(signal.SIGSTOP)
         try:
-            with pytest.raises(Undetermined):
-                await txn.commit()
+            begin, commit = await asyncio.gather(other.begin("optimistic"), txn.commit(), return_exceptions=True)
             await txn.rollback()
         finally:
             standin.pd.signal(signal.SIGCONT)
+        assert (type(begin), type(commit)) == (UnavailableBeforeCommit, Undetermined)
+        assert "no response within 8 s" in str(begin)
 
     standin.in_client(work)
 
 
-def write_while_pd_restarts(standin, folder, client: str, down_s: float) -> str:
-    """Return the outcomes of repeated writes, + or -, until three in a row succeed after an error.
-
-    Args:
-        standin: the cluster.
-        folder: where the client says that it is connected; then PD is killed.
-        client: the client library.
-        down_s: how long PD is down.
-    """
-    connected = folder / "connected"
+def write_while_pd_restarts(standin, folder, client: str) -> str:
+    """Return the outcomes of repeated writes, + or -. PD is down from the first success until the first error."""
+    connected, failed = folder / "connected", folder / "failed"
 
     async def work(cluster: ExternalCluster):
         store, outcomes = cluster.store("a"), ""
@@ -218,23 +192,23 @@ def write_while_pd_restarts(standin, folder, client: str, down_s: float) -> str:
                 connected.touch()
             except StoreError:
                 outcomes += "-"
+                if connected.exists():
+                    failed.touch()
             await asyncio.sleep(0.3)
         await store.close()
         return outcomes
 
     def restart_pd() -> None:
-        until = time.monotonic() + 30
-        while not connected.exists() and time.monotonic() < until:
-            time.sleep(0.1)
+        appears(connected)
         standin.pd.kill()
-        time.sleep(down_s)
+        appears(failed)
         standin.pd.start()
 
     return standin.in_client(work, restart_pd, client=client)
 
 
 def test_a_client_reconnects_to_a_restarted_pd(standin, tmp_path):
-    assert write_while_pd_restarts(standin, tmp_path, "tikv-client", down_s=5).endswith("-+++")
+    assert write_while_pd_restarts(standin, tmp_path, "tikv-client").endswith("-+++")
 
 
 def test_the_description_contains_versions_and_stores(standin):

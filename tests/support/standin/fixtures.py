@@ -88,3 +88,9 @@ def standin(_shared_standin: StandIn) -> StandIn:
 def standin_of_three(standin_binaries: Path, tmp_path: Path) -> Iterator[StandIn]:
     """One PD and three stores, each region on all of them, to be broken."""
     yield from _running(standin_binaries, tmp_path / "standin", 3)
+
+
+@pytest.fixture(scope="module")
+def shared_standin_of_three(standin_binaries: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandIn]:
+    """The same for tests that leave it healthy."""
+    yield from _running(standin_binaries, tmp_path_factory.mktemp("standin"), 3)

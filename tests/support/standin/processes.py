@@ -26,6 +26,7 @@ from tests.support.standin.certificates import security_table
 
 READY_S = 90
 CLIENT_S = 900  # a process that hangs is killed
+_QUICK_ELECTION = 'tick-interval = "100ms"\nelection-interval = "500ms"\n'  # the only member would wait for 3 s
 _PR_SET_PDEATHSIG = 1
 _LIBC = ctypes.CDLL(None)
 
@@ -94,6 +95,10 @@ class StandIn:
             Server(name, [*_store(binaries, name, self.pd_address), f"--addr={host}:{port}"], folder)
             for name, port in ((f"kv{k}", port) for k, port in enumerate(ports[2:], 1))
         ]
+        self._store_ports = ports[2:]
+
+    def store_at(self, address: str) -> Server:
+        return self.stores[self._store_ports.index(int(address.rpartition(":")[2]))]
 
     def start(self) -> None:
         for server in [self.pd, *self.stores]:
@@ -188,7 +193,7 @@ def _outcome(url: str, work: Callable[[ExternalCluster], Coroutine[Any, Any, Any
 
 
 def _configuration(role: str, stores: int, access: Access) -> str:
-    text = f"[replication]\nmax-replicas = {stores}\n" if role == "pd" else ""
+    text = f"{_QUICK_ELECTION}[replication]\nmax-replicas = {stores}\n" if role == "pd" else ""
     if access.keyspace:
         text += f'[keyspace]\npre-alloc = ["{access.keyspace}"]\n' if role == "pd" else "[storage]\napi-version = 2\n"
     return text + (security_table(role, access) if access.cacert else "")
