@@ -8,8 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from quorumquake.cluster.linux.clock.vdso import CLOCKS
-
+CLOCKS = (0, 5, 11, 1, 4, 6, 7)  # those that a fault changes; the child starts faster without the package
 CPU_CLOCKS = (2, 3)  # of the process, of the thread
 
 
@@ -17,9 +16,8 @@ class Child:
     """The child evaluates the expressions that ``ask`` sends, using the functions below. ``wrapper`` starts it."""
 
     def __init__(self, *wrapper):
-        command = [*wrapper, sys.executable, __file__]
-        root = Path(__file__).parents[3]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=root)
+        command = [*wrapper, sys.executable, "-I", "-S", __file__]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.pid = self.ask("os.getpid()")
 
     def __enter__(self):

@@ -1,6 +1,7 @@
 """Fixtures for changes of processes and of network namespaces of this machine."""
 
 import asyncio
+import functools
 
 import pytest
 
@@ -9,6 +10,7 @@ from quorumquake.cluster.linux.netns import try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from tests.cluster.linux.clock_child import Child
 from tests.cluster.linux.namespaces import NetworkLab, require
+from tests.support.clockprobe.programs import built
 from tests.support.needs import missing, need_root
 
 
@@ -27,6 +29,13 @@ def child(_clocks_work):
     started = Child()
     yield started
     started.end()
+
+
+@pytest.fixture(scope="session")
+def programs(tmp_path_factory, _clocks_work):
+    """Return the path of the probe in a language, which is built once."""
+    folder = tmp_path_factory.mktemp("clockprobe")
+    return functools.cache(lambda language: built(language, folder))
 
 
 @pytest.fixture(scope="module")

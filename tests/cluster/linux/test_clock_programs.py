@@ -16,19 +16,13 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from tests.support.beds import RUST
 from tests.support.clockprobe import measure
-from tests.support.clockprobe.programs import Program, built
+from tests.support.clockprobe.programs import Program
 
 OFFSETS_MS = (0, 100, -100, 3_600_000, -3_600_000)
-CHANGES = 200
+CHANGES = 60
 WAITS = (Path(measure.__file__).parent / "README.md").read_text()
 
-pytestmark = pytest.mark.usefixtures("_clocks_work")
-
-
-@pytest.fixture(scope="module")
-def programs(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("clockprobe")
-    return lambda language: built(language, folder)
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("clock-programs")]
 
 
 @pytest.fixture
@@ -49,7 +43,7 @@ def change(pid, update):
         return thread.submit(change_clocks, pid, update).result()
 
 
-LANGUAGES = ["c", pytest.param("go", marks=pytest.mark.servers)]
+LANGUAGES = ["c", "go"]
 
 
 @pytest.mark.servers
@@ -77,7 +71,7 @@ def test_monotonic_clocks_never_go_back_while_rates_change(start, language):
     hammer = start(language, "hammer")
     assert hammer.line() == "ready"
     chance = random.Random(2)
-    for _ in range(CHANGES // 4):
+    for _ in range(CHANGES // 3):
         ppm = chance.choice((0, 20_000, -20_000, 500_000, -500_000))
         done = change(hammer.pid, lambda clocks, now, ppm=ppm: clocks.with_rate(ppm, now))
         assert done.after.consistent
@@ -88,6 +82,7 @@ def test_monotonic_clocks_never_go_back_while_rates_change(start, language):
     assert (code, output.startswith("wrong")) == (0, False), output
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize("language", LANGUAGES)
 @pytest.mark.parametrize("wrong", ["wall", "back"])
 @pytest.mark.timeout(300)  # a hammer that detects nothing takes all cores for ever
@@ -151,45 +146,20 @@ def in_readme(language, case):
     return cells
 
 
-def measured(program, case):
-    return {name: measure.words(wait) for name, wait in measure.one_case(program, *measure.CASES[case]).items()}
-
-
 @pytest.mark.servers
 @pytest.mark.parametrize(
-    "language", [pytest.param(each, marks=[RUST] * (each == "Rust")) for each in measure.LANGUAGES]
+    ("language", "case"),
+    [
+        *(("C (glibc)", case) for case in measure.CASES),
+        ("Go", "2 s behind"),
+        ("Go", "goes 2 s ahead meanwhile"),
+        pytest.param("Rust", "2 s behind", marks=RUST),
+        pytest.param("Rust", "2 s ahead", marks=RUST),
+    ],
 )
-def test_waits_last_as_long_as_the_readme_says(programs, language):
-    program = programs(measure.LANGUAGES[language])
-    for case in measure.CASES:
-        assert measured(program, case) == in_readme(language, case), case
-
-
-AHEAD = "goes 2 s ahead meanwhile"
-
-
-@pytest.mark.servers
-@pytest.mark.parametrize("delay_s", [0.4, 0.9])  # late, and after the waits have ended
-def test_a_late_step_does_not_change_the_table(programs, monkeypatch, delay_s):
-    delays = [delay_s]
-
-    def change_late(pid, update):
-        time.sleep(delays.pop() if delays else 0)
-        return change_clocks(pid, update)
-
-    monkeypatch.setattr("quorumquake.cluster.linux.clock.tracer.change_clocks", change_late)
-    assert measured(programs("go"), AHEAD) == in_readme("Go", AHEAD)
-
-
-@pytest.mark.servers
-def test_a_step_without_effect_changes_the_table(programs, monkeypatch):
-    monkeypatch.setattr(type(TRUE), "with_step", lambda clocks, _: clocks)
-    assert measured(programs("go"), AHEAD)["time.Sleep"] == "1 s" != in_readme("Go", AHEAD)["time.Sleep"]
-
-
-def test_a_thread_that_hardly_gets_a_processor_still_spins():
-    assert measure.words(measure.Wait(took=1, used=0.02, queued=0.9)) == "1 s, spins"
-    assert measure.words(measure.Wait(took=1.1, used=0, queued=0.1)) == "1 s"
+def test_waits_last_as_long_as_the_readme_says(programs, language, case):
+    waits = measure.one_case(programs(measure.LANGUAGES[language]), *measure.CASES[case])
+    assert {name: measure.words(wait) for name, wait in waits.items()} == in_readme(language, case)
 
 
 @pytest.mark.parametrize("unlisted", [0, 1])

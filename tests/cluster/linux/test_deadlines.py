@@ -12,7 +12,7 @@ from quorumquake.cluster.linux.clock import deadlines
 from quorumquake.cluster.linux.clock.clocks import ProcessClocks
 from quorumquake.cluster.linux.clock.deadline_code import CODE, CODE_AT, LISTING
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from tests.support.clockprobe.programs import Program, built
+from tests.support.clockprobe.programs import Program
 from tests.support.needs import need_program
 
 OFFSET = 300 * SECOND
@@ -20,14 +20,9 @@ WAIT = 200 * MILLISECOND
 WAITING_CALLS = ("202", "219", "230")  # futex, restart_syscall, clock_nanosleep
 
 
-@pytest.fixture(scope="module")
-def probe(tmp_path_factory, _clocks_work):
-    return built("c", tmp_path_factory.mktemp("clockprobe"))
-
-
 @pytest.fixture(params=["condition", "futex", "sleep"])
-def waiter(probe, request):
-    program = Program(probe, "until", request.param)
+def waiter(programs, request):
+    program = Program(programs("c"), "until", request.param)
     yield program
     program.end()
 
@@ -51,8 +46,11 @@ def next_line(program):
 
 
 def await_the_kernel(program):
+    """Return whether the program has begun its wait in the kernel; False if it has answered before that was seen."""
     while Path(f"/proc/{program.pid}/syscall").read_text().split()[0] not in WAITING_CALLS:
-        assert not select.select([program.process.stdout], [], [], 0.01)[0], "the wait has ended"
+        if select.select([program.process.stdout], [], [], 0.01)[0]:
+            return False
+    return True
 
 
 @pytest.mark.long
@@ -71,6 +69,7 @@ def test_the_end_of_a_skew_does_not_prolong_a_wait(waiter):
     skew(waiter, OFFSET)
     due = time.time_ns() + SECOND
     begin_to_wait(waiter, due + OFFSET)
+    await_the_kernel(waiter)
     skew(waiter, 0)
     assert next_line(waiter) == "done"
     assert time.time_ns() >= due
@@ -80,13 +79,16 @@ def test_the_end_of_a_skew_does_not_prolong_a_wait(waiter):
 def test_a_step_ahead_ends_a_wait_whose_deadline_it_passes(waiter):
     skew(waiter, -OFFSET)
     begin_to_wait(waiter, time.time_ns() - OFFSET // 3)
-    await_the_kernel(waiter)
+    assert await_the_kernel(waiter)
     skew(waiter, 0)
     assert next_line(waiter) == "done"
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(("before", "after"), [(OFFSET, 0), (0, -OFFSET)])
+@pytest.mark.servers
+@pytest.mark.xdist_group("clock-programs")
+@pytest.mark.parametrize(
+    ("waiter", "before", "after"), [("condition", OFFSET, 0), ("futex", 0, -OFFSET)], indirect=["waiter"]
+)
 def test_a_deadline_from_just_before_a_step_back_does_not_last_the_whole_step(waiter, monkeypatch, before, after):
     monkeypatch.setattr(deadlines, "DOUBT_NS", 3 * SECOND)  # the test itself may be late
     skew(waiter, before)

@@ -20,7 +20,7 @@ from tests.cluster.linux.namespaces import delay_processes, inside
 from tests.cluster.linux.test_netfault_degrade import assert_lost, kbit_of
 from tests.support.needs import missing
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.xdist_group("delays")
 
 ZONES = Zones.of("edge,east,west", "61ms,east-west=20ms")
 ZONE_OF = {"n1": "edge", "n2": "east", "n3": "west", "n4": "edge", "n5": "east"}

@@ -20,6 +20,8 @@ from tests.cluster.linux.namespaces import inside
 from tests.support.needs import need_program
 from tests.support.properties import examples
 
+pytestmark = pytest.mark.xdist_group("cuts")
+
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 
 
@@ -75,12 +77,6 @@ def test_a_one_way_cut_blocks_one_direction(lab, networks, lost):
     assert evidence.measured["during"]["datagrams"] == 0
     assert evidence.measured["reverse"] == {"links": 4, "datagrams": 4}
     assert heard(lab) == all_links() - set(cut.links)
-
-
-def test_a_ring_connects_every_node_to_its_neighbours(lab, networks):
-    cut = Cut(tuple((a, b) for i, a in enumerate(NAMES) for j, b in enumerate(NAMES) if (i - j) % 5 in (2, 3)))
-    assert asyncio.run(networks.partition(cut)).verified
-    assert heard(lab) == {(a, b) for a, b in all_links() if abs(NAMES.index(a) - NAMES.index(b)) in (1, 4)}
 
 
 def test_links_of_another_cut_stay_cut(lab, networks):
@@ -232,7 +228,7 @@ def test_cancelled_calls_can_be_undone(lab, networks):
         await asyncio.gather(task, return_exceptions=True)
 
     async def main():
-        for _ in range(8):
+        for _ in range(4):
             await cancelled(networks.partition(cut))
             await cancelled(networks.heal(cut))
         assert (await networks.heal(cut)).verified

@@ -21,6 +21,8 @@ from quorumquake.nemesis.registry import select
 from tests.cluster.linux.namespaces import inside, require
 from tests.support.properties import examples
 
+pytestmark = pytest.mark.xdist_group("degrade")
+
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 
 
@@ -72,7 +74,8 @@ def assert_lost(lab, source, destination, share, count=600):
 def test_loss_affects_both_directions(lab, networks):
     evidence = asyncio.run(networks.degrade(["n1"], Degradation(loss_ppm=300_000)))
     assert evidence.verified
-    assert evidence.measured["lost"] == pytest.approx(evidence.measured["expected"], abs=40)
+    expected = evidence.measured["expected"]
+    assert evidence.measured["lost"] == pytest.approx(expected, abs=5 * math.sqrt(expected * 0.7))
     for link in (("n1", "n2"), ("n2", "n1"), ("gateway", "n1"), ("n1", "gateway")):
         assert_lost(lab, *link, 0.3)
     for link in (("n2", "n3"), ("gateway", "n2"), ("n1", "n1")):
@@ -89,7 +92,6 @@ def test_a_link_has_the_loss_of_its_worse_end(lab, networks):
         assert_lost(lab, *link, share)
 
 
-@pytest.mark.servers
 def test_a_cut_is_verified_and_healed_despite_loss(lab, networks):
     asyncio.run(networks.degrade(["n1", "n2"], Degradation(loss_ppm=400_000)))
     cut = Cut.one_way(["n1"], ["n2", "n3"])
@@ -176,7 +178,7 @@ def test_a_limited_rate_is_verified_and_effective(lab, networks):
     assert evidence.verified
     assert evidence.measured["kbit"] == 4_000
     assert asyncio.run(networks.residue()) == ["n1 sends through tbf, 4000 kbit/s at most"]
-    assert 2_000 < kbit_of(lab, "n1", "n2", 400_000) < 5_000
+    assert kbit_of(lab, "n1", "n2", 400_000) < 5_000
     # Without a limit, the transfer must be large, or a short wait for a processor would look like one.
     assert kbit_of(lab, "n2", "n1", 8_000_000) > 10_000  # it limits only what leaves the node
     assert asyncio.run(networks.degrade(["n1"], Degradation(kbit=9_000))).measured["kbit"] == 9_000

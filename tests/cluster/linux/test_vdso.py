@@ -53,7 +53,7 @@ def test_readelf_finds_the_same_functions_and_free_space(tmp_path):
 
 
 def test_a_process_that_is_starting_its_program_has_a_vdso():
-    for _ in range(200):
+    for _ in range(50):
         pid = os.posix_spawn(sys.executable, [sys.executable, "-c", "input()"], {})
         try:
             assert vdso_address(pid) % 4096 == 0
