@@ -10,14 +10,19 @@ import pytest
 from docker.transport.unixconn import UnixHTTPConnection
 
 from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.cluster.linux.clock.tracer import Tracer
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
+from quorumquake.harness.campaigns import batch, processes
+from quorumquake.harness.campaigns.workers import ThisThread
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run import asked
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
 from quorumquake.harness.system.signals import STOPPING
+from quorumquake.harness.workers import pool
 from quorumquake.reports.figures.plots import NO_FIGURES
 
 pytest_plugins = [
@@ -91,18 +96,16 @@ def _own_receipts(tmp_path_factory):
 
 
 @pytest.fixture(autouse=True)
-def _own_garbage(request):
-    """Collect the garbage of a test with servers, so that no later test gets the blame for its open sockets."""
-    yield
-    if request.node.get_closest_marker("servers"):
-        gc.collect()
+def _any_machine(request, monkeypatch):
+    """A test without servers only plans runs on real clusters, and gets the same plans on every machine.
 
-
-@pytest.fixture(autouse=True)
-def _client_library(request, monkeypatch):
-    """A test without servers only plans runs on real clusters, so it needs no client library on this machine."""
+    No engine answers, the client library is there, and clocks can be changed. tests/cluster/linux really tries that.
+    """
     if not request.node.get_closest_marker("servers"):
-        monkeypatch.setattr("quorumquake.harness.run.asked.default_library", lambda: CLIENT_GO)
+        monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
+        monkeypatch.setattr(asked, "default_library", lambda: CLIENT_GO)
+        if not request.node.nodeid.startswith("tests/cluster/linux/"):
+            monkeypatch.setattr(Tracer, "try_out", lambda _: None)
 
 
 @pytest.fixture(autouse=True)
@@ -111,18 +114,29 @@ def _one_worker(monkeypatch):
 
     A command in a new interpreter still has a worker for each core, as in test_interruptions.py.
     """
-    for module in ("campaigns.processes", "workers.pool"):
-        monkeypatch.setattr(f"quorumquake.harness.{module}.usable_cores", lambda: 1)
+    for module in (processes, pool):
+        monkeypatch.setattr(module, "usable_cores", lambda: 1)
 
 
 @pytest.fixture(autouse=True)
-def _signals():
-    """Restore the handlers that a command with many runs replaces until the end of its program."""
+def _left_behind(request):
+    """Restore the handlers that a command with many runs replaces until the end of its program.
+
+    Also collect the garbage of a test with servers, so that no later test gets the blame for its open sockets.
+    """
     before = {number: signal.getsignal(number) for number in STOPPING}
     yield
     signal.set_wakeup_fd(-1)
     for number, handler in before.items():
         signal.signal(number, handler)
+    if request.node.get_closest_marker("servers"):
+        gc.collect()
+
+
+@pytest.fixture
+def runs_here(monkeypatch):
+    """Carry out the runs of a gate or of ``--repeat`` in this process."""
+    monkeypatch.setattr(batch, "workers_of", lambda *_: [ThisThread()])
 
 
 def unlisted_checkers(results):

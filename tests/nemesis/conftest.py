@@ -17,7 +17,6 @@ from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.raft_tally import RaftTally
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.schedule import Schedule
-from tests.cluster.assumed_clocks import assumed_clocks  # noqa: F401
 
 PDS = ("pd1", "pd2", "pd3")
 STORES = ("kv1", "kv2", "kv3", "kv4", "kv5")

@@ -2,8 +2,6 @@
 
 import pytest
 
-from tests.cluster.assumed_clocks import assumed_clocks  # noqa: F401
-
 
 @pytest.fixture
 def catches(judged):

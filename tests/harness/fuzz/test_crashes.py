@@ -16,8 +16,9 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.fuzz.views import fuzz_text
-from quorumquake.reports.terminal.pace import paced_say
+from quorumquake.reports.terminal import pace
 from tests.support.programs import program_of
+from tests.support.virtual_clock import VirtualClock
 
 # A delete crashes the server, and then never returns. The "address of PD" is the file that records the crash.
 CLIENT = """
@@ -135,7 +136,7 @@ def test_a_round_starts_no_program_after_its_limit_and_counts_all_that_began(
 
 @pytest.mark.long
 def test_without_a_terminal_progress_waits_for_its_time_but_a_crash_and_a_finding_do_not(clusters, monkeypatch, capsys):
-    monkeypatch.setattr(session, "paced_say", lambda: paced_say(now=lambda: 0))
+    monkeypatch.setattr(pace, "machine_clock", VirtualClock())
     command.run_fuzz(None, {"concurrency": 2})
     began, crashed, found = capsys.readouterr().err.splitlines()
     assert (began.split()[0], "kv1" in crashed, found.split()[0]) == ("fuzzing", True, "found:")

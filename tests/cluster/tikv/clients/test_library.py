@@ -20,8 +20,9 @@ MAPPING = Path(__file__).resolve().parents[4] / "examples" / "payments" / "payme
 
 
 @pytest.fixture
-def _client_library():
+def _any_machine(monkeypatch):
     """Replaces the fixture of conftest.py, which makes the choice."""
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
 
 
 @pytest.fixture
