@@ -1,6 +1,6 @@
 """The pages of the manual, followed in an empty folder, as far as they need no real server.
 
-The tutorial is followed, and the runs of the other pages are planned. QUORUMQUAKE_SEEDS=2 follows all.
+Two pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
 test_docs.py parses every command.
 
 tests/support/manual.py says how a page is read. tests/servers/docker/test_tutorial.py has a step in Docker.
@@ -33,8 +33,8 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
-FOLLOWED = ["tutorial.md"]
-SLOW = set() if SEEDS > 1 else {"replay", "short.toml"}  # the tutorial repeats and shrinks a whole run
+FOLLOWED = ["formats.md", "python.md"]
+RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
 
 def apply(diff: str, path: Path) -> None:
@@ -78,7 +78,7 @@ def test_a_page_works_as_written(page: str, tmp_path: Path, monkeypatch: pytest.
             if isinstance(step, Command):
                 if step.can_run_alone and starts_lab(step):
                     labs.enter_context(lab_of(step))
-                elif step.can_run_alone and SLOW.isdisjoint(step.words):
+                elif step.can_run_alone:
                     done = quorumquake(*step.words, cwd=tmp_path, timeout=LIMIT_S)
                     assert done.returncode == step.code, f"{step.line}\n{done.stdout}{done.stderr}"
                     output = " ".join(done.stdout.split())
@@ -101,7 +101,11 @@ def test_the_runs_of_a_page_can_be_planned(page: str, tmp_path: Path) -> None:
                 (tmp_path / step.file).write_text(step.text)
             if is_program(step):
                 compile(step.text, page, "exec")
-        elif step.can_run_alone and step.words[0] in ("new", "run", "drill", "gate") and "runs/" not in step.line:
+        elif (
+            step.can_run_alone
+            and step.words[0] in ("new", "run", "drill", "gate")
+            and not any(map(step.line.count, RESULTS))
+        ):
             done = quorumquake(*step.words, *(["--dry-run"] if step.words[0] != "new" else []), cwd=tmp_path)
             assert done.returncode == 0, f"{step.line}\n{done.stdout}{done.stderr}"
 
