@@ -127,7 +127,7 @@ def test_readbacks_below_the_safe_point_of_another_program_are_dropped(workload,
 
 
 def test_a_write_that_is_dropped_above_the_safe_point_is_still_found(fake_cluster, tmp_path):
-    url = fake_cluster("-collect", "3", "-drop-prewrites", "4")
+    url = fake_cluster("-collect", "3", "-drop-commits", "3")
     code, summary, details = beside_collector("append", url, tmp_path, "--client-anomalies", "fail")
     assert code == 1, summary
     assert details["half"] > 0 < details["below_safe_point"]
