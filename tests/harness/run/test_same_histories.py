@@ -8,27 +8,27 @@ import pytest
 from quorumquake.workloads.parts.registry import WORKLOADS
 
 DIGESTS = {
-    "append": "b0b210c8bfbb28bc",
-    "backup": "92cf623144e7beba",
-    "bank": "6b22e9ee41894583",
-    "cache": "0394a3111312a317",
-    "counter": "5bc5f5171aba4d1d",
-    "escrow": "6a596bcd70df25c6",
-    "http": "78485b425f5ca7be",
-    "idempotent": "08db0f0440b1075b",
-    "ingest": "040717965f4c154e",
-    "ledger": "ce5634d027206ccd",
-    "levels": "0445169b094c37f2",
+    "append": "6fdc2cc6955b3329",
+    "backup": "e4573f7820791fe0",
+    "bank": "c23140a9c69fed1c",
+    "cache": "846465f7abd55666",
+    "counter": "d8275c9187b737d0",
+    "escrow": "75ac82604e879d7c",
+    "http": "bdee0ba8086fa489",
+    "idempotent": "aa4d17c711d00f0b",
+    "ingest": "4f2c5d4c461e28da",
+    "ledger": "8cea45ef44eba09a",
+    "levels": "ab1a3330203d3eed",
     "payments": "a3be35d3bccb6933",
-    "recovery": "6e3e9413c6946c3d",
-    "register": "11995322feb6482f",
-    "replicas": "ae101d372e332905",
-    "rw-register": "3317c7737ec2a174",
-    "scans": "794d64a4cb4bf4bd",
-    "set": "f787243de6a464dc",
-    "time-travel": "129f01a2b072bcd0",
-    "tso": "a613dea5b422c122",
-    "withdraw": "511a7e90eef61278",
+    "recovery": "071d875f74ad48aa",
+    "register": "fe26387542e17125",
+    "replicas": "6108151081533051",
+    "rw-register": "9ccb1beec902726e",
+    "scans": "09778dbb8665369b",
+    "set": "33335b888bff86c7",
+    "time-travel": "e9663f011e54eb58",
+    "tso": "ae00aa1743007134",
+    "withdraw": "47958e90ce9e2246",
 }
 MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
 SERVICE = {"target": "asgi:examples.payments.app:app", "mapping": "examples/payments/payments.toml"}
@@ -51,17 +51,17 @@ def test_a_workload_under_all_faults_is_valid_and_has_its_digest(judged, workloa
 @pytest.mark.long
 def test_the_demo_is_valid_and_has_its_digest(judged):
     results, _ = judged(seed=7)
-    assert (results.valid, results.history_sha256[:16]) == (True, "e13f4b3c04e53abf")
+    assert (results.valid, results.history_sha256[:16]) == (True, "96915368f224fead")
 
 
 WITH_FEATURES = {
-    "deep": ({"deep": True, "nemesis": "kill,partition", "time_limit": 25}, "79973cadef8dc82c"),
-    "deep, reading far back": ({"workload": "time-travel", "deep": True, "nemesis": "none"}, "f78f3a915f24bfc3"),
-    "epochs": ({"workload": "append", "epoch_size": 100, "nemesis": "kill,partition"}, "28b7d0f57155f0ab"),
-    "deep epochs": ({"workload": "register", "epoch_size": 100, "deep": True, "nemesis": "pause"}, "c03b40b73a6ea925"),
+    "deep": ({"deep": True, "nemesis": "kill,partition", "time_limit": 25}, "08b828e8eee6925b"),
+    "deep, reading far back": ({"workload": "time-travel", "deep": True, "nemesis": "none"}, "a4643442b538a7a0"),
+    "epochs": ({"workload": "append", "epoch_size": 100, "nemesis": "kill,partition"}, "13bb24a2d860c341"),
+    "deep epochs": ({"workload": "register", "epoch_size": 100, "deep": True, "nemesis": "pause"}, "206be5a262b2c3ac"),
     "zones": (
         {"workload": "rw-register", "zones": "a,b,c", "read_from": "mixed", "nemesis": "partition"},
-        "d94b256dacf9058a",
+        "c940036fc404d172",
     ),
 }
 
@@ -75,9 +75,9 @@ def test_a_run_with_features_is_valid_and_has_its_digest(judged, name):
 
 
 WITH_OTHER_FAULTS = [
-    ({"nemesis": "outage", "seed": 1, "deep": True}, "e7d45fbe96947ef5"),
-    ({"nemesis": "clock,clock-beyond,stale-lease,kill", "seed": 2, "time_limit": 40}, "83ffcc5e0e15c1d1"),
-    ({"nemesis": "zone-loss,delay,network", "zones": "a,b,c", "seed": 2, "time_limit": 30}, "92ad873fcdc143f0"),
+    ({"nemesis": "outage", "seed": 1, "deep": True}, "07f18ba43c92fb79"),
+    ({"nemesis": "clock,clock-beyond,stale-lease,kill", "seed": 2, "time_limit": 40}, "a8408363a61b13e1"),
+    ({"nemesis": "zone-loss,delay,network", "zones": "a,b,c", "seed": 2, "time_limit": 30}, "5d1f8ed4ffb9d9a6"),
 ]
 
 
