@@ -114,7 +114,7 @@ def main(urls: list[str]) -> None:
 
     with contextlib.ExitStack() as stack:
         try:
-            urls = urls or [stack.enter_context(server()).url for server in SERVERS.values()]
+            urls = urls or [stack.enter_context(server(on_disk=True)).url for server in SERVERS.values()]
         except FileNotFoundError as error:
             print(f"skipped: {error}")
         for url in urls:

@@ -84,8 +84,8 @@ def pytest_collection_finish():
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
-    """Draw figures only in the tests of reports and in marked ones, because they take a third of a short run."""
-    draws = item.nodeid.startswith("tests/reports/") or item.get_closest_marker("figures")
+    """Draw figures only for marked tests and the pages of labs, because they take a third of a short run."""
+    draws = item.nodeid.startswith(("tests/reports/lab/", "tests/reports/live/")) or item.get_closest_marker("figures")
     os.environ[NO_FIGURES] = "" if draws else "1"
 
 

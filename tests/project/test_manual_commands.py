@@ -1,9 +1,9 @@
 """The pages of the manual, followed in an empty folder, as far as they need no real server.
 
-Two pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
+Three pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
 test_docs.py parses every command.
 
-tests/support/manual.py says how a page is read. tests/servers/docker/test_tutorial.py has a step in Docker.
+tests/support/manual.py says how a page is read.
 """
 
 import contextlib
@@ -33,7 +33,7 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
-FOLLOWED = ["formats.md", "python.md"]
+FOLLOWED = ["formats.md", "python.md", "tutorial.md"]
 RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
 

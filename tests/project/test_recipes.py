@@ -62,7 +62,6 @@ def test_the_recipe_for_a_fault_works(tree):
 
 
 def test_the_recipe_for_a_new_effect_takes_four_files_and_passes_the_tests_of_all_faults(tree):
-    """``tests/servers/docker/test_recipe_for_an_effect.py`` injects the fault."""
     section = recipe("effect")
     follow(tree, section)
     files = {name for name, _, _ in steps(section)}

@@ -158,7 +158,7 @@ def test_clean_removes_the_disks_of_a_harness_that_was_killed_among_its_faults(s
 
 def until_anomaly(shell, *words):
     """The kernel may write back by itself before the power is cut, so a run may miss the loss."""
-    for _ in range(4):
+    for _ in range(8):
         done = shell.run(*words, limit_s=600)
         if done.returncode not in (ExitCode.VALID, ExitCode.UNKNOWN):
             break

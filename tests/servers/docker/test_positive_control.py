@@ -35,7 +35,7 @@ def test_stale_reads_on_a_cluster_in_docker_are_detected(judged, tmp_path, docke
     del docker_engine
     (tmp_path / "kv.toml").write_text(LEASE)
     pd_image, kv_image, version = standin_images
-    for seed in range(1, 6):  # the seed does not determine what happens during the cut
+    for seed in range(1, 11):  # the seed does not determine what happens during the cut
         results, history = judged(
             deposed_leader(16 * (seed % 4)),
             workload_options=FEW_LOCKS,
