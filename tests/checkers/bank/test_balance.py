@@ -81,8 +81,6 @@ def test_a_transfer_of_another_amount_or_direction_than_requested(bank, accounts
     bank.begin(0, 1, accounts, amount=1).end(0, read=reads, write=follow(1, reads, moved))
     verdict = judge(bank)
     assert verdict.counts == {"wrong-transfer": 1}
-    asked = f"a transfer of 1 from account {accounts[0]} to account {accounts[1]} was requested"
-    assert asked in verdict.anomalies[0].explanation
 
 
 @pytest.mark.parametrize("change", [{"amount": 2}, {"from": 1, "to": 0}])

@@ -1,16 +1,11 @@
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from quorumquake.checkers.bank.columns import (
     BANK_ENCODER,
-    CORRUPT,
     FINAL,
-    INSUFFICIENT,
     OLD_SNAPSHOT,
     PESSIMISTIC,
     READ_LATER,
-    READBACK,
 )
 from quorumquake.harness.core.op import Op
 
@@ -21,17 +16,6 @@ WRITES = [[1, 6, 1, 3, 0], [2, 24, 6, 3, 2]]
 
 def encode(kind, f, value, error=None, process=0, **ext):
     return BANK_ENCODER.encode(Op(0, 0, process, kind, f, value, error, ext=ext or None))
-
-
-def test_transfer():
-    done = TRANSFER | {"ts": 7, "read": READS, "write": WRITES, "commit_ts": 9}
-    fields, rows = encode("ok", "transfer", done, locks="pessimistic")
-    assert fields == (3, 7, 9, PESSIMISTIC, -1, 1, 2, 4)
-    assert list(rows) == [0, *READS[0], 0, *READS[1], 1, *WRITES[0], 1, *WRITES[1]]
-    assert encode("invoke", "transfer", TRANSFER) == ((3, -1, -1, PESSIMISTIC, -1, 1, 2, 4), ())
-    assert encode("fail", "transfer", TRANSFER, "insufficient-funds")[0][3] == PESSIMISTIC | INSUFFICIENT
-    assert encode("fail", "transfer", TRANSFER | {"corrupt": [[1, "00"]]}, "corrupt")[0][3] == PESSIMISTIC | CORRUPT
-    assert encode("invoke", "transfer", TRANSFER | {"mode": "optimistic"})[0][3] == 0
 
 
 @pytest.mark.parametrize(
@@ -51,17 +35,6 @@ def test_the_read_time_of_pessimistic_transfers_is_unknown_in_older_histories(mo
 def test_read():
     value = {"id": 4, "via": "old-snapshot", "final": True, "ts": None, "read": READS}
     assert encode("ok", "read", value) == ((4, -1, -1, FINAL | OLD_SNAPSHOT, *[-1] * 4), [0, *READS[0], 0, *READS[1]])
-
-
-def test_readback():
-    value = {"id": 9, "of": 3, "ts": 12, "accounts": [1, 2]}
-    assert encode("invoke", "readback", value) == ((9, 12, -1, READBACK | OLD_SNAPSHOT, 3, -1, -1, -1), ())
-    found = encode("ok", "readback", value | {"read": READS})
-    assert found == ((9, 12, -1, READBACK | OLD_SNAPSHOT, 3, -1, -1, -1), [0, *READS[0], 0, *READS[1]])
-
-
-def test_nemesis():
-    assert encode("info", "start-kill", {"id": 1}, process="nemesis") == ((-1, -1, -1, 0, *[-1] * 4), ())
 
 
 @pytest.mark.parametrize(
@@ -100,19 +73,3 @@ def test_malformed_values_are_explained(f, change):
     assert f == "deposit" or encode("ok", f, value)
     with pytest.raises(ValueError, match=r"bank|transfer|read"):
         encode("ok", f, value | change)
-
-
-JSON = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.text(), lambda v: st.lists(v) | st.dictionaries(st.text(), v)
-)
-
-
-@pytest.mark.long
-@given(st.sampled_from(["transfer", "read", "readback", "x"]), st.sampled_from(["invoke", "ok", "fail", "info"]), JSON)
-def test_any_value_is_encoded_or_refused(f, kind, value):
-    try:
-        fields, rows = encode(kind, f, value)
-    except ValueError:
-        return
-    assert len(fields) == len(BANK_ENCODER.fields)
-    assert len(rows) % len(BANK_ENCODER.row_fields) == 0

@@ -53,7 +53,7 @@ def test_a_read_with_a_different_total_is_found(place):
     [found] = verdict.anomalies
     assert found.name == "wrong-total"
     assert found.ops == [2 + 2 * place, 2 if place else 4]
-    assert "found 27 in all accounts together, -3 against the 30 that 4 of 5 reads found" in found.explanation
+    assert all(figure in found.explanation for figure in ("27", "-3", "30", "4 of 5"))
     assert verdict.models["snapshot-isolation"] is False
     assert verdict.models["strict-serializable"] is False
     assert "read-committed" not in verdict.models

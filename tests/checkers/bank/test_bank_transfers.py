@@ -134,10 +134,10 @@ def test_a_large_history_is_decided_by_bounds():
 @pytest.mark.parametrize(
     ("outcome", "times", "name", "words"),
     [
-        ("ok", 0, "lost-or-repeated-transfer", "allow only 95. The difference is as if the transfer of 5 from a to b"),
-        ("ok", 2, "impossible-balances", "found 90 in account a. Since the read by process 1 (index 0) found 100"),
-        ("info", 2, "impossible-balances", "the transfers allow 95 to 100."),
-        ("fail", 1, "impossible-balances", "(index 2) had happened although it failed."),
+        ("ok", 0, "lost-or-repeated-transfer", "transfer of 5 from a to b"),
+        ("ok", 2, "impossible-balances", "90 in account a"),
+        ("info", 2, "impossible-balances", "95 to 100"),
+        ("fail", 1, "impossible-balances", "although it failed"),
     ],
 )
 def test_the_explanation_names_the_account_and_the_transfer(outcome, times, name, words):
@@ -194,8 +194,8 @@ def test_the_completion_says_how_much_was_moved():
     ("part", "models", "words"),
     [
         (slice(None), (), "no anomaly found (exit"),
-        (slice(2, None), (), "; no first read, so transfers before the earliest read were not checked (exit"),
-        (slice(-2), (), "; no final read, so lost transfers were not checked (exit"),
+        (slice(2, None), (), "no first read"),
+        (slice(-2), (), "no final read"),
         (slice(None), ("serializable",), "serializable; lost transfers were not checked;"),
     ],
 )

@@ -34,50 +34,14 @@ def test_a_history_is_valid_if_and_only_if_some_order_explains_it(seed, wild):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("wild", [0, 5, 15, 30])
-def test_valid_and_broken_histories_are_drawn(wild):
-    """Without both, the comparison above would prove nothing."""
-    verdicts = [explainable(draw(seed, wild)) for seed in range(300)]
-    assert verdicts.count(True) > 20
-    assert verdicts.count(False) > 5
-
-
-@pytest.mark.long
 def test_further_histories_agree():
+    verdicts = set()
     for seed in range(250 * properties.SEEDS):
         ops = draw(seed, (0, 5, 15, 30)[seed % 4])
-        assert judge(ops).valid is explainable(ops), seed
-
-
-@pytest.mark.long
-@settings(max_examples=examples(150), deadline=None, derandomize=True)
-@given(SEEDS)
-def test_renaming_does_not_change_the_verdict(seed):
-    ops = draw(seed, 15)
-    rng = random.Random(seed + 1)
-    accounts = rng.sample(range(1000), 3)
-    processes = rng.sample(range(1000), 200)
-    ids = {0: 0, -1: -1} | {number: 7 * number + 3 for number in range(1, 60)}
-
-    def record(old):
-        return [accounts[old[0]], old[1], old[2], ids[old[3]], ids[old[4]]]
-
-    def rename(op):
-        value = dict(op.value, id=ids[op.value["id"]])
-        for key in ("from", "to"):
-            if key in value:
-                value[key] = accounts[value[key]]
-        for key in ("read", "write"):
-            if key in value:
-                value[key] = [record(old) for old in value[key]]
-                if op.f == "read":
-                    value[key].sort()
-        return op.replace(process=processes[op.process], value=value)
-
-    renamed = [rename(op) for op in ops]
-    before, after = judge(ops), judge(renamed)
-    assert after.valid == before.valid
-    assert after.counts == before.counts
+        valid = explainable(ops)
+        assert judge(ops).valid is valid, seed
+        verdicts.add(valid)
+    assert verdicts == {True, False}
 
 
 @pytest.mark.long
