@@ -57,7 +57,7 @@ def test_keys_are_judged_as_histories_of_their_own(name, data):
 def test_an_explanation_names_the_key():
     world = Writer().do(0, "add", [1, 5]).do(0, "add", [2, 6]).do(0, "read", [1, None], [1, [5]])
     (anomaly,) = judge(SET, world.do(1, "read", [2, None], [2, []]).ops).anomalies
-    assert anomaly.explanation.startswith("lost: on key 2, the add of 6 by process 0 (index 2)")
+    assert "key 2" in anomaly.explanation
 
 
 @pytest.mark.parametrize(

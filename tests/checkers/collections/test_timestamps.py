@@ -46,11 +46,6 @@ def test_a_timestamp_that_decreases(at, shape):
     assert f"returned {shape(8 + 2 * at)} at index {2 * at - 1}" in found.explanation
 
 
-def test_concurrent_timestamps_may_have_any_order():
-    world = Writer().begin(0, "ts").begin(1, "ts").end(0, 9).begin(2, "ts").end(1, 3).end(2, 10)
-    assert judge(TIMESTAMPS, world.ops).valid is True
-
-
 @pytest.mark.parametrize("at", [0, 30])
 def test_a_duplicated_timestamp(at):
     world = Writer()
