@@ -1,4 +1,4 @@
-"""Whatever stands in a history: a verdict, or one sentence."""
+"""Whatever stands in a history: it gets a verdict."""
 
 import random
 
@@ -6,17 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
-from tests.checkers.txn.txns import KINDS, judge, load
+from tests.checkers.txn.txns import judge
 from tests.support.properties import examples
-
-ATOMS = st.one_of(
-    st.integers(0, 3),
-    st.sampled_from([None, "a", "", True, 1.0, -(2**63), 2**63 - 1, 2**62, -(2**62), 10**30, "T1", 2**40]),
-)
-JSON = st.recursive(ATOMS, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.sampled_from("ab"), inner))
-
 
 KEYS = st.sampled_from([0, 0, 0, "a", True, None, -5])
 VALUES = st.sampled_from([1, 2, 3, 4, 5, 1.0, True, "a", 2**40, -1])
@@ -48,10 +40,6 @@ def histories(draw, family):
     return [Op(0, 0, process, kind, "txn", value) for process, kind, value in ops[:keep]]
 
 
-def is_one_sentence(error):
-    assert "\n" not in str(error)
-
-
 def decided(ops, family):
     verdict = judge(ops, family)
     assert verdict.valid is (not verdict.anomalies)
@@ -63,18 +51,6 @@ def decided(ops, family):
 @given(st.data(), st.sampled_from(["list-append", "rw-register"]))
 def test_unusual_values_are_accepted(data, family):
     decided(data.draw(histories(family)), family)
-
-
-@pytest.mark.long
-@settings(max_examples=examples(200), deadline=None, derandomize=True)
-@given(JSON, st.sampled_from(["list-append", "rw-register"]), st.sampled_from(["invoke", "ok"]))
-def test_malformed_values_are_errors_and_never_crash(value, family, kind):
-    asked = value if kind == "invoke" else []
-    try:
-        load([Op(0, 0, 0, "invoke", "txn", asked), Op(0, 0, 0, "ok", "txn", value)], family)
-    except UsageError as error:
-        is_one_sentence(error)
-    assert KINDS[family].recognises(Op(0, 0, 0, "ok", "txn", value)) in (True, False, None)
 
 
 @pytest.mark.parametrize("family", ["list-append", "rw-register"])

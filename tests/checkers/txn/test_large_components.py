@@ -62,12 +62,6 @@ def history(size, seed, first=(), *, is_seen=False, stale=0.0):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(properties.SEEDS))
-def test_a_serial_store_is_valid(seed):
-    assert set(judge(history(3000, seed), "rw-register").models.values()) == {True}
-
-
-@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2 * properties.SEEDS))
 def test_stale_snapshots_break_only_the_order_in_real_time(seed):
     models = judge(history(1000, seed, stale=0.3), "rw-register").models

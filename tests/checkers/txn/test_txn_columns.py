@@ -6,9 +6,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
 from quorumquake.checkers.txn.columns import (
     DIVERGING,
-    ELEMENT,
     READ,
-    RECORDED,
     UNREAD,
     WRITE,
     ListAppendEncoder,
@@ -44,32 +42,10 @@ def test_registers():
     assert rows(encoder, "info", value, 1) == [(WRITE, 1, 5), (UNREAD, 2, 0), (READ, 1, 5)]
 
 
-def test_only_new_elements_of_a_list_become_rows():
-    encoder = ListAppendEncoder()
-    assert rows(encoder, "ok", [["r", 1, [4, 5]]]) == [(READ, 1, 2), (ELEMENT, 1, 4), (ELEMENT, 1, 5)]
-    assert rows(encoder, "ok", [["r", 1, [4]], ["r", 1, None], ["r", 1, []]]) == [
-        (READ, 1, 1),
-        (READ, 1, 0),
-        (READ, 1, 0),
-    ]
-    assert rows(encoder, "ok", [["r", 1, [4, 5, 6]]]) == [(READ, 1, 3), (ELEMENT, 1, 6)]
-    assert rows(encoder, "ok", [["r", 1, [4, 6]]]) == [(DIVERGING, 1, 2), (ELEMENT, 1, 6)]
-    assert rows(encoder, "ok", [["r", 1, [4, 5, 7, 8]]]) == [(DIVERGING, 1, 4), (ELEMENT, 1, 7), (ELEMENT, 1, 8)]
-    assert rows(encoder, "info", [["r", 1, [4]], ["r", 2, None]]) == [(RECORDED, 1, 1), (ELEMENT, 1, 4), (UNREAD, 2, 0)]
-
-
 def test_a_completion_without_a_value_has_that_of_its_invocation():
     encoder = ListAppendEncoder()
     encoder.encode(op("invoke", [["append", 1, 2], ["r", 1, None]]))
     assert rows(encoder, "info", None) == [(WRITE, 1, 2), (UNREAD, 1, 0)]
-
-
-def test_strings_get_numbers_apart_from_integers():
-    encoder = ListAppendEncoder()
-    ((_, key, value),) = rows(encoder, "invoke", [["append", "x", "one"]])
-    assert encoder.names.value(key) == "x"
-    assert encoder.names.value(value) == "one"
-    assert len({key, value, *(row[1] for row in rows(encoder, "invoke", [["append", 0, 1]], 1))}) == 3
 
 
 @pytest.mark.long

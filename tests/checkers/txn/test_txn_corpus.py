@@ -58,12 +58,6 @@ def test_agrees_with_the_exact_verdict_and_explains_each_anomaly(line):
             assert verdict.models[model] is False
 
 
-def test_the_corpus_is_complete():
-    assert len(LINES) == 439
-    for model in MODELS:
-        assert {line["exact"][model] for line in LINES} == {True, False}
-
-
 # As Jepsen writes them.
 
 

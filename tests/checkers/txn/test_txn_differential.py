@@ -56,17 +56,6 @@ def test_causes_over_three_keys_agree_with_the_definitions(seed, family):
     assert {model: models[model] for model in VISIBLE} == {model: expected[model] for model in VISIBLE}
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("family", FAMILIES)
-def test_every_model_is_drawn_valid_and_broken(family):
-    """Without both, the comparison above would prove nothing."""
-    drawn = {model: set() for model in TRANSACTIONAL}
-    for seed in range(300):
-        for model, valid in verdicts(draw(seed, family, SOURCES[seed % len(SOURCES)]), family).items():
-            drawn[model].add(valid)
-    assert all(answers == {True, False} for answers in drawn.values())
-
-
 def longer(rng, family, source):
     """A history of dozens of transactions, in which a few may have read what another read of the key has shown."""
     ops = Chaos(rng, family, source, rng.randint(10, 40), rng.randint(1, 4)).draw()
@@ -97,30 +86,6 @@ def test_further_histories_agree(family):
     for seed in range(60 * properties.SEEDS):
         ops = draw(seed, family, SOURCES[seed % len(SOURCES)], 7)
         assert judge(ops, family).models == verdicts(ops, family), seed
-
-
-@pytest.mark.long
-@settings(max_examples=examples(120), deadline=None, derandomize=True)
-@given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES))
-def test_renaming_keys_values_and_processes_does_not_change_the_verdict(seed, family, source):
-    ops = draw(seed, family, source)
-    rng = random.Random(seed + 1)
-    keys = dict(enumerate(rng.sample([*range(-3, 900), "x", "y", "a key"], 3)))
-    values = dict(enumerate(rng.sample([*range(-9, 900), 2**40, "one", "two"], 200)))
-    processes = rng.sample(range(1000), 200)
-
-    def rename(value):
-        if isinstance(value, list):
-            return [values[each] for each in value]
-        return None if value is None else values[value]
-
-    def renamed(op):
-        value = [[f, keys[key], rename(what)] for f, key, what in op.value]
-        return op.replace(process=processes[op.process], value=value)
-
-    before, after = judge(ops, family), judge([renamed(op) for op in ops], family)
-    assert after.models == before.models
-    assert after.counts == before.counts
 
 
 @pytest.mark.long

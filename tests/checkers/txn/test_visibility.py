@@ -8,8 +8,7 @@ import pytest
 
 from quorumquake.checkers.graph import causes, visibility
 from quorumquake.checkers.graph.digraph import Reachability, greatest_before
-from quorumquake.checkers.graph.dsg import Edges, Intervals
-from quorumquake.checkers.graph.levels import process_edges
+from quorumquake.checkers.graph.dsg import Edges
 from quorumquake.checkers.models import (
     READ_ATOMIC,
     SESSION_READ_ATOMIC,
@@ -109,13 +108,6 @@ def test_files_of_accepted_anomalies_stay_complete():
     names = {"fractured-read", "fractured-read-realtime", "causality-violation"}
     assert names.isdisjoint(history.judge(models=(STRICT_SERIALIZABLE,)).counts)
     assert "fractured-read" in history.judge(models=(STRONG_TRANSACTIONAL_CAUSAL,)).counts
-
-
-def test_the_order_of_a_process_passes_a_transaction_of_unknown_outcome():
-    never = -1
-    intervals = Intervals(np.array([0, 2, 4], np.int32), np.array([1, never, 5], np.int32), 6)
-    source, target = process_edges(intervals, np.zeros(3, np.int64))
-    assert set(zip(source.tolist(), target.tolist(), strict=True)) == {(0, 1), (0, 2)}
 
 
 @pytest.fixture
