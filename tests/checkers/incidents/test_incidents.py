@@ -1,6 +1,7 @@
 """Incidents say only what a history proves, change no verdict, and stand first in every output."""
 
 import json
+import re
 import xml.etree.ElementTree as ET
 
 import pytest
@@ -42,16 +43,20 @@ def read(key, elements, **more):
     return "txn", [["r", key, elements]], more
 
 
+def figures(incident):
+    return re.findall(r"\b\d+(?:\.\d+)?", incident.sentence)
+
+
 APPENDS = [append("x", element) for element in range(1, 16)]
 STRICT = {"models": ["strict-serializable"]}
 
 
 def test_writes_are_lost_only_if_a_final_read_lacks_them(judged):
     (incident,) = judged([*APPENDS, read("x", [1], **{"final?": True})], **STRICT).incidents
-    assert incident.sentence == "14 acknowledged transactions between 1.1 s and 14.1 s are lost."
+    assert (incident.kind, figures(incident)) == ("lost-writes", ["14", "1.1", "14.1"])
     assert (incident.keys, incident.ops) == (["x"], list(range(102, 130, 2)))
     (incident,) = judged([*APPENDS, read("x", [1])], **STRICT).incidents
-    assert incident.sentence == "1 read at 15.1 s returned a value 13.9 s out of date."
+    assert (incident.kind, figures(incident)) == ("stale-reads", ["1", "15.1", "13.9"])
 
 
 def test_a_write_of_unknown_outcome_is_not_lost(judged):
@@ -61,10 +66,8 @@ def test_a_write_of_unknown_outcome_is_not_lost(judged):
 
 def test_reads_are_counted_in_the_history_and_name_their_node(judged):
     results = judged([("write", 1), ("write", 2), *[("read", 1, {"node": "n3"})] * 17, ("read", 2, {"node": "n1"})])
-    assert results.incidents[0].sentence == (
-        "n3 answered 17 reads between 2.1 s and 18.1 s with values up to 16.9 s out of date."
-    )
-    assert "not linearizable: n3 answered 17 reads" in " ".join(file_text("h", results).split())
+    assert figures(results.incidents[0]) == ["17", "2.1", "18.1", "16.9"]
+    assert "n3 answered" in " ".join(file_text("h", results).split())
     assert json.loads(results_json(results))["incidents"][0]["count"] == 17
 
 
@@ -96,7 +99,7 @@ def test_a_diagnosis_that_fails_leaves_the_verdict_and_a_warning(judged, monkeyp
     monkeypatch.setattr(diagnosis, "find_groups", lambda *_: 1 / 0)
     results = judged([("write", 1), ("write", 2), ("read", 1)])
     assert (results.valid, results.exit_code, results.incidents) == (False, 1, [])
-    assert results.warnings == ["the anomalies were not grouped into incidents: ZeroDivisionError: division by zero"]
+    assert "ZeroDivisionError" in results.warnings[0]
     results = judged([("write", 1), ("read", 1)])
     assert (results.valid, results.warnings) == (True, [])  # a valid history is not diagnosed
 

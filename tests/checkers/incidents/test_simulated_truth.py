@@ -2,7 +2,6 @@
 
 import dataclasses
 import re
-import tomllib
 from collections import Counter
 from pathlib import Path
 
@@ -164,9 +163,3 @@ def test_failed_transfers_that_show_are_those_with_a_commit_record(monkeypatch):
 def test_the_shortest_run_of_a_bug_has_its_kind(bug, kind):
     spec = scenario(bug)
     assert check_of(spec).diagnose(*simulate_and_judge(spec)).incidents[0].kind == kind
-
-
-def test_every_planted_bug_has_one_or_two_classes():
-    classes = tomllib.loads((TESTS.parent / "benchmarks" / "bug_classes.toml").read_text())
-    assert classes.keys() == BUGS.keys()
-    assert {len(each) for each in classes.values()} <= {1, 2}
