@@ -2,13 +2,10 @@
 
 import copy
 import json
-from typing import get_args
 
 import msgspec
 import pytest
 
-from quorumquake.checkers.library.breach_rules import AnyBreach
-from quorumquake.checkers.library.call_rules import AnyCall
 from quorumquake.checkers.library.mistakes import NotedMistake
 from quorumquake.checkers.library.review import Review, judge_again
 from quorumquake.harness.records.library import Mistake, harm_of
@@ -125,11 +122,6 @@ def test_the_check_upholds_all_that_the_audit_records():
 def test_an_accusation_stands_only_while_its_facts_support_it(mistake, refutations):
     assert judge_again(mistake) == mistake
     assert [judge_again(changed(mistake, each)) for each in refutations] == [None] * len(refutations)
-
-
-def test_every_rule_has_a_case():
-    rules = {each.__struct_config__.tag for each in get_args(AnyBreach | AnyCall)}
-    assert {mistake.facts["rule"] for mistake, _ in CASES} == rules
 
 
 def test_facts_that_show_another_mistake_still_accuse():

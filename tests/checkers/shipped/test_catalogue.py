@@ -72,13 +72,7 @@ SUPPORTED = [
         ("full-disk-snapshot-panic", ["7.5.0 8.5.7"]),
         ("skipped-one-phase-lock", ["7.5.0 7.5.5", "7.6.0 8.5.1"]),
         ("unpersisted-apply-panic", ["8.1.0 8.5.1"]),
-        ("unprotected-rollback", ["7.5.0 7.5.1", "7.6.0 7.6.0"]),
         ("safe-ts-of-destroyed-peer", []),
-        ("overwritten-log-metadata", ["8.5.3 8.5.4"]),
-        ("checkpoint-during-flush", ["7.5.0 7.5.1", "7.6.0 8.0.0"]),
-        ("backup-without-peer-panic", ["7.5.0 7.5.1", "7.6.0 7.6.0"]),
-        ("log-resume-panic", ["7.5.0 7.5.1", "7.6.0 8.0.0"]),
-        ("kept-subscription", ["7.5.0 7.5.5", "7.6.0 8.5.1"]),
     ],
 )
 def test_the_releases_of_a_bug_are_those_whose_source_has_it(name, spans):

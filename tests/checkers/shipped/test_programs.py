@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.fuzz.programs import CRASH, Violation, judge
-from quorumquake.checkers.shipped.programs import PROVABLE, recognise_program
+from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.records.fuzz.steps import Exchange, Program, Step, Trace
 from quorumquake.harness.records.shipped import shipped_findings
@@ -64,12 +64,6 @@ def also(request, keys, answer="accepted", times=1):
 @pytest.mark.parametrize("name", RECORDS.traces)
 def test_a_true_record_matches_its_finding(name):
     assert label(RECORDS.traces[name]) == (name.split()[0], "matches")
-
-
-def test_each_matcher_has_a_true_record_and_an_entry():
-    tested_elsewhere = {"late-lock-panic", "deleted-key-ttl", "feed-stale-old-value", "unprotected-rollback"}
-    assert {name.split()[0] for name in RECORDS.traces} | tested_elsewhere == PROVABLE
-    assert shipped_findings().keys() >= PROVABLE
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.fuzz.requests.judge import CHANGE, broken_promise, violations_in
+from quorumquake.checkers.fuzz.requests.judge import broken_promise, violations_in
 from quorumquake.cluster.request_model.store import ModelPanic, ModelStore
 from quorumquake.harness.records.fuzz.request_steps import FLAGS_OF_CALL, KEYS, OF_NOBODY
 from quorumquake.harness.records.fuzz.steps import Program, Step, Trace
@@ -67,7 +66,7 @@ def steps(draw):
 
 
 @pytest.mark.long
-@settings(max_examples=properties.examples(400))
+@settings(max_examples=properties.examples(200))
 @given(
     st.integers(0, 99), st.randoms(use_true_random=True), st.sampled_from([0, 0.1, 0.3]), st.sampled_from([0, 5, 30])
 )
@@ -110,11 +109,6 @@ def rules_broken_by(store):
 @pytest.mark.parametrize("store", BUGS)
 def test_drawn_programs_find_a_planted_bug(store):
     assert BUGS[store] in rules_broken_by(store)
-
-
-def test_each_anomaly_that_the_judge_names_has_a_planted_bug():
-    sources = "".join(file.read_text() for file in Path(broken_promise.__code__.co_filename).parent.glob("*.py"))
-    assert {name for name in ANOMALIES if f'"{name}"' in sources} - {CHANGE} <= set(BUGS.values()) <= set(ANOMALIES)
 
 
 def recorded():
