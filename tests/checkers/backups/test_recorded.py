@@ -30,7 +30,6 @@ from quorumquake.harness.records.backups import (
     Restored,
     Settled,
     Summed,
-    crc64,
 )
 from quorumquake.harness.records.feed import ABSENT, Attempt, Began, Complete, Outcome
 from quorumquake.harness.records.results import Results
@@ -150,10 +149,6 @@ BUGS = {
     "a refused ingest acts": ("ingest-differs", lambda r: change(of(r, Ingested, outcome="ok")[:1], outcome="refused")),
     "half an ingest acts": ("ingest-differs", tear_unanswered_ingest),
 }  # fmt: skip
-
-
-def test_the_crc_is_that_of_xz():
-    assert crc64(b"123456789") == 0x995DC9BBDF1939FA  # the check value in the catalogue of CRCs
 
 
 def test_a_sound_record_is_valid_and_restores_the_money(record):

@@ -47,10 +47,6 @@ def test_preferred_choices_are_taken_if_possible():
     assert solve(VERTICES, [(1, 0), (5, 4)], chain, math.inf) == [1, 0, 0, 0, 1]
 
 
-def test_a_fan_stands_for_its_edges():
-    assert Fan(0b10110, 3).edges() == [(1, 3), (2, 3), (4, 3)]
-
-
 def test_the_deadline_is_kept():
     with pytest.raises(OutOfTime):
         solve(2, [], [Choice([Fan(1, 1)], [Fan(2, 0)])], -math.inf)

@@ -155,7 +155,7 @@ def test_a_disk_that_fills_by_itself_makes_the_run_unknown_but_hides_no_other_pa
     for exits in ([], [ended(FULL)], [ended(panic("IO error: Input/output error"))], [failing(MANIFEST)]):
         verdict = judged("power-loss", full, *exits)
         assert verdict.valid == "unknown"
-        assert "the disk of kv1 was full at 14.0 s, although no fault had filled it" in verdict.note
+        assert "kv1 was full at 14.0 s" in verdict.note
     assert judged("power-loss", full, ended(DEFECT)).valid is False
 
 

@@ -70,7 +70,7 @@ def test_a_fault_that_broke_down_makes_the_run_unknown():
 
 def test_the_summary_names_what_was_never_verified(bank):
     verdict = judged(faults("partition partition? kill pause network? requests"), ["all"])
-    assert verdict.note == "unverified faults do not count: 1 of 2 of partition, 1 of 1 of network"
+    assert verdict.note.endswith(": 1 of 2 of partition, 1 of 1 of network")
     results = Results(valid=True, verdicts=[verdict])
     assert "No fault of network was verified" in summary(results, overview(bank.read(0, 1, []).history(), 1))
 

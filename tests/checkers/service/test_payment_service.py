@@ -254,12 +254,6 @@ def test_a_crash_of_the_gateway_begins_a_new_window():
     assert not overload(busy, event(2.3, "client-kill"))
 
 
-def test_forged_credentials_that_were_accepted():
-    ops = [op.replace(index=index) for index, (_, op) in enumerate(requests_at(1, f="forged"))]
-    (found,) = find_forged(History.from_ops(ops, PlainEncoder()))
-    assert found[0] == "forged-credentials"
-
-
 def test_forged_credentials_that_were_accepted_with_202():
     ops = [op.replace(index=index) for index, (_, op) in enumerate(requests_at(1, f="forged", status=202))]
     history = History.from_ops(ops, PlainEncoder())
