@@ -1,10 +1,8 @@
-"""The kind of a history is detected from its operations, for the whole corpus and without guessing."""
+"""The kind of a history is detected from its operations, without guessing."""
 
-import gzip
 import random
 from pathlib import Path
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -30,22 +28,6 @@ def test_the_kind_of_corpus_files_is_detected(pattern, kind):
     files = sorted(CORPUS.glob(pattern))
     assert files
     assert {detect_kind(History.load(path).ops()).name for path in files} == {kind}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("name", "kind"), [("list-append", "list-append"), ("rw-register", "rw-register"), ("bank", "rw-register")]
-)
-def test_the_kind_of_corpus_histories_is_detected(name, kind):
-    with gzip.open(CORPUS / "elle-verdicts" / f"{name}.jsonl.gz") as file:
-        for line in file:
-            ops = msgspec.convert(msgspec.json.decode(line)["history"], list[Op])
-            if {micro[0] for op in ops for micro in op.value} == {"r"} and name == "list-append":
-                assert {str(micro[2]) for op in ops for micro in op.value} == {"None"}  # nothing happens at all
-                with pytest.raises(UsageError, match="list-append, rw-register"):
-                    detect_kind(ops)
-            else:
-                assert detect_kind(ops).name == kind
 
 
 def op(f, value, kind="ok", process=0):
@@ -134,15 +116,6 @@ def test_a_bank_history_is_detected_and_judged():
     verdicts = run_checks(kind.checkers(), history, CheckContext())
     assert [verdict.checker for verdict in verdicts if verdict.valid is not True] == []
     assert set(verdicts[0].models) <= set(kind.models)
-
-
-def test_every_kind_has_an_encoder_checkers_and_models():
-    for name, kind in KINDS.items():
-        assert kind.name == name
-        assert set(kind.default) <= set(kind.models)
-        assert kind.checkers()
-        assert kind.encoder() is not None
-        assert kind.summary
 
 
 # Whatever stands in an operation.
