@@ -170,7 +170,7 @@ async def _main(cluster, seed, **sizes):
     history = History()
     streams = Streams(seed).below("every-mode")
     await cluster.start(chaos.SPLIT_KEYS)
-    await chaos.work_under_faults(chaos.Chaos(), cluster, streams, partial(_client, history, cluster), **sizes)
+    await chaos.work_under_faults(cluster, streams, partial(_client, history, cluster), **sizes)
     store = cluster.store("last")
     snapshot = await store.snapshot(await store.current_timestamp())
     await snapshot.batch_get(KEYS)  # resolves all locks

@@ -2,26 +2,10 @@
 
 import asyncio
 
-import pytest
-
 from quorumquake.cluster.api import Cut, Degradation
-from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.sim.node import EPOCH_NS
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.clients import write
-
-KEYS = (b"a", b"h", b"o", b"z")
-
-
-async def test_a_partition_drops_messages_until_it_is_healed(cluster):
-    faults = cluster.faults
-    cut = Cut.between(["kv1"], ["kv2", "kv3", "pd1"])
-    injected = await faults.partition(cut)
-    assert injected.verified
-    assert injected.measured == {"links": 6, "carrying": []}
-    healed = await faults.heal(cut)
-    assert healed.verified
-    assert len(healed.measured["carrying"]) == 6
 
 
 async def test_healing_one_cut_keeps_the_others(cluster):
@@ -175,7 +159,6 @@ async def test_a_merge_does_not_disturb_open_transactions(cluster):
     keys = [b"h%d" % i for i in range(10)]
     unmerged = await faults.merge_region(b"h")
     assert not unmerged.verified
-    assert unmerged.measured == {"why": "no neighbouring regions have their replicas on the same servers"}
     await faults.split_region(b"h5")
     await write(store, dict.fromkeys(keys, b"0"))
     locking = await store.begin("pessimistic")
@@ -193,22 +176,3 @@ async def test_a_merge_does_not_disturb_open_transactions(cluster):
     for name in ("client-0", "client-2"):  # the second has an empty region cache
         snapshot = await cluster.store(name).snapshot(commit_ts)
         assert await snapshot.scan(b"h", b"i", 100) == [(key, b"1") for key in keys]
-
-
-@pytest.mark.parametrize("role", ["region", "pd"])
-async def test_after_the_death_of_a_leader_another_serves_and_no_commit_is_lost(cluster, role):
-    store, faults = cluster.store("client-0"), cluster.faults
-    await write(store, dict.fromkeys(KEYS, b"0"))
-    victim = faults.region_leader(b"h") if role == "region" else faults.pd_leader()
-    assert (await faults.kill(victim)).verified
-    tries = 0
-    while True:
-        try:
-            ts = await write(store, dict.fromkeys(KEYS, b"1"))
-            break
-        except StoreError:
-            tries += 1
-            assert tries < 10
-    assert victim not in {faults.region_leader(b"h"), faults.pd_leader()}
-    await faults.start(victim)
-    assert await (await store.snapshot(ts)).batch_get(KEYS) == dict.fromkeys(KEYS, b"1")

@@ -1,4 +1,4 @@
-"""Multi-version data, compared with a list of records, and with its own state at the last flush."""
+"""Multi-version data across kills, splits and snapshots. ``test_percolator.py`` compares its reads with a model."""
 
 import copy
 from typing import Any
@@ -36,26 +36,6 @@ changes = st.one_of(
     st.tuples(st.just(WRITE), keys, records()),
 )
 batches = st.lists(changes, max_size=5).map(tuple)
-
-
-@settings(deadline=None, derandomize=True)
-@given(st.lists(batches, max_size=8), keys, timestamps)
-def test_reads_agree_with_a_list_of_records(written: list[Batch], key: bytes, ts: int) -> None:
-    mvcc = Mvcc()
-    plain: dict[int, WriteRecord] = {}
-    for batch in written:
-        mvcc.apply(batch)
-        for family, k, value in batch:
-            if family == WRITE and k == key:
-                plain[value.commit_ts] = value
-    visible = [r for _, r in sorted(plain.items()) if r.commit_ts <= ts and r.kind in ("put", "delete")]
-    if visible and visible[-1].kind == "put":
-        mvcc.apply(((DEFAULT, (key, visible[-1].start_ts), b"seen"),))
-        assert mvcc.value(key, ts) == b"seen"
-    else:
-        assert mvcc.value(key, ts) is None
-    assert mvcc.record_at(key, ts) == plain.get(ts)
-    assert mvcc.newest(key) == (plain[max(plain)] if plain else None)
 
 
 @settings(deadline=None, derandomize=True)

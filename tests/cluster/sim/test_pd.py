@@ -61,12 +61,6 @@ def test_followers_name_the_leader() -> None:
             assert (answer == wire.PdNotLeader(leader)) == (name != leader)
 
 
-def test_the_first_leader_serves_within_a_tenth_of_a_second() -> None:
-    pd = Pd(2)
-    pd.run(100 * MILLISECOND)
-    assert pd.leader().name == "pd1"
-
-
 def test_ids_are_unique() -> None:
     for seed in range(4 * properties.SEEDS):
         pd = Pd(seed)

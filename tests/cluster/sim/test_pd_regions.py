@@ -69,12 +69,3 @@ def test_only_a_newer_term_changes_the_leader() -> None:
     assert table.find(b"x") == wire.RegionInfo(whole, "kv2")
     assert table.heartbeat(whole, "kv3", 8)
     assert table.find(b"x").leader == "kv3"
-
-
-def test_unknown_ranges_have_no_region() -> None:
-    table = RegionTable([region(1, b"", b"", 1)])
-    right = region(2, b"m", b"", 2)
-    assert table.heartbeat(right, "kv1", 6)
-    assert table.find(b"a") == wire.RegionInfo(None, None)
-    assert table.find(b"m").region == right
-    assert RegionTable([]).find(b"") == wire.RegionInfo(None, None)

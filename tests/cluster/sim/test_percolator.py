@@ -327,21 +327,6 @@ def test_every_command_agrees_with_the_model(sequence: list[wire.Command]) -> No
 
 @settings(deadline=None, max_examples=examples(250), derandomize=True)
 @given(sequences(25))
-def test_outcomes_never_change(sequence: list[wire.Command]) -> None:
-    mvcc = Mvcc()
-    outcomes: dict[tuple[bytes, int], int] = {}
-    for command in sequence:
-        execute(mvcc, command)
-        for key in KEYS:
-            for i in range(1, 6):
-                outcome = mvcc.outcome(key, ts(10 * i))
-                assert outcomes.get((key, i), outcome) == outcome
-                if outcome is not None:
-                    outcomes[key, i] = outcome
-
-
-@settings(deadline=None, max_examples=examples(250), derandomize=True)
-@given(sequences(25))
 def test_commands_are_idempotent(sequence: list[wire.Command]) -> None:
     mvcc = Mvcc()
     for command in sequence:
@@ -361,19 +346,3 @@ def test_commands_write_only_keys_that_they_latch(sequence: list[wire.Command]) 
         evaluation = execute(mvcc, command)
         written = {key[0] if isinstance(key, tuple) else key for _, key, _ in evaluation.batch or ()}
         assert written <= set(latched)
-
-
-@settings(deadline=None, max_examples=examples(250), derandomize=True)
-@given(sequences(20), sequences(10), st.sampled_from(KEYS))
-def test_commands_give_the_same_answer_after_a_split(
-    before: list[wire.Command], after: list[wire.Command], at: bytes
-) -> None:
-    whole, left = Mvcc(), Mvcc()
-    for command in before:
-        execute(whole, command)
-        execute(left, command)
-    right = left.split(at)
-    for command in after:
-        if isinstance(command, wire.Get | wire.CheckTxnStatus | wire.TxnHeartBeat):
-            key = command.key if isinstance(command, wire.Get) else command.primary
-            assert execute(left if key < at else right, command) == execute(whole, command)

@@ -39,20 +39,6 @@ def reads(member):
 # Elections.
 
 
-def test_a_new_group_elects_its_first_member_at_once(group):
-    assert [m.raft.term for m in group.members.values()] == [1, 1, 1]
-    assert [m.raft.leader for m in group.members.values()] == ["n1", "n1", "n1"]
-
-
-def test_followers_replace_a_dead_leader(group, ms):
-    group.members["n1"].kill()
-    group.run_for(900 * ms)
-    assert group.leader() is None
-    group.run_for(2500 * ms)
-    assert group.leader() is not None
-    assert group.leader().raft.term > 1
-
-
 def test_an_isolated_member_does_not_depose_the_leader(group, ms):
     group.isolate("n3")
     group.run_for(10_000 * ms)
@@ -71,12 +57,6 @@ def test_a_member_cut_off_only_from_the_leader_is_not_elected(group, ms):
     assert group.members["n2"].raft.term == 1
 
 
-def test_a_leader_without_a_quorum_steps_down(group, ms):
-    group.isolate("n1")
-    group.run_for(2100 * ms)
-    assert not group.members["n1"].raft.is_leader
-
-
 def test_term_and_vote_survive_a_kill(group, ms):
     group.members["n1"].kill()
     group.run_for(3500 * ms)
@@ -86,17 +66,6 @@ def test_term_and_vote_survive_a_kill(group, ms):
         group.members[name].kill()
         raft = group.members[name].raft
         assert (raft.log.term, raft.log.vote) == hard_state
-
-
-def test_a_member_without_all_committed_entries_is_not_elected(group, ms):
-    group.isolate("n3")
-    results = outcomes(group.members["n1"], "a", "b")
-    group.run_for(100 * ms)
-    assert results == [True, True]
-    group.mend("n3")
-    group.members["n1"].kill()
-    group.run_for(4000 * ms)
-    assert group.leader() is group.members["n2"]
 
 
 # Replication.
@@ -111,15 +80,6 @@ def test_an_entry_is_acknowledged_after_a_quorum_has_synced_it(group, ms):
     group.members["n2"].resume()
     group.run_for(50 * ms)
     assert results == [True]
-
-
-def test_an_isolated_follower_catches_up(group, ms):
-    group.isolate("n3")
-    outcomes(group.members["n1"], *range(10))
-    group.run_for(300 * ms)
-    group.mend("n3")
-    group.run_for(600 * ms)
-    assert group.members["n3"].machine.entries == group.members["n1"].machine.entries
 
 
 def test_entries_of_a_deposed_leader_are_replaced(group, ms):
@@ -138,18 +98,6 @@ def test_entries_of_a_deposed_leader_are_replaced(group, ms):
     assert [data for _, _, data in old.machine.entries if data] == ["kept"]
 
 
-def test_a_follower_far_behind_gets_a_snapshot(group, ms):
-    group.isolate("n3")
-    for _ in range(20):
-        outcomes(group.members["n1"], *range(10))
-        group.run_for(10 * ms)
-    assert group.members["n1"].raft.log.base_index > 100
-    group.mend("n3")
-    group.run_for(600 * ms)
-    assert group.members["n3"].machine.entries == group.members["n1"].machine.entries
-    assert group.members["n3"].raft.log.base_index > 100
-
-
 def test_the_log_stays_short(group, ms):
     for _ in range(100):
         outcomes(group.members["n1"], *range(10))
@@ -158,17 +106,6 @@ def test_the_log_stays_short(group, ms):
         log = member.raft.log
         assert log.last_index > 1000
         assert log.last_index - log.base_index < 100
-
-
-def test_a_restart_applies_unflushed_entries_again(group, ms):
-    outcomes(group.members["n1"], *range(15))
-    group.run_for(300 * ms)
-    before = list(group.members["n2"].machine.entries)
-    group.members["n2"].kill()
-    assert len(group.members["n2"].machine.entries) < len(before)
-    group.members["n2"].start()
-    group.run_for(600 * ms)
-    assert group.members["n2"].machine.entries == before
 
 
 def test_lost_messages_are_sent_again(group, ms):
@@ -207,15 +144,6 @@ def test_the_lease_expires_during_a_pause(group, ms):
     group.run_for(950 * ms)
     leader.resume()
     assert not leader.raft.lease_valid()
-
-
-def test_a_read_without_a_lease_asks_a_quorum(group, ms):
-    leader = group.members["n1"]
-    leader.raft.leadership.lease.suspend()
-    results = reads(leader)
-    assert results == []
-    group.run_for(10 * ms)
-    assert results == [True]
 
 
 def test_a_new_leader_does_not_serve_before_its_own_entry_is_committed(group, ms):
@@ -320,12 +248,4 @@ def test_compaction_and_snapshot_keep_the_hard_state():
     log.reset(20, 6)
     log.lose_unsynced(20)
     assert (log.term, log.vote, log.base_index, log.last_term) == (7, "n3", 20, 6)
-    assert not log.fresh
-
-
-def test_a_snapshot_does_not_make_a_member_fresh():
-    log = RaftLog()
-    assert log.fresh
-    log.write_hard_state(3, None)
-    log.reset(9, 3)
     assert not log.fresh

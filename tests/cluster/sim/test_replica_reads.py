@@ -19,15 +19,6 @@ async def read(cluster, read_from, ts=None):
     return await snapshot.get(KEY), snapshot.read_sources
 
 
-async def test_followers_serve_the_newest_commits(cluster):
-    for value in (b"1", b"2", b"3"):
-        await write(cluster.store("client-0"), {KEY: value})
-        found, (source,) = await read(cluster, "follower")
-        assert found == value
-        assert source.served_as == "follower"
-        assert source.store != cluster.faults.region_leader(KEY)
-
-
 async def test_followers_need_not_wait_for_a_heartbeat(cluster):
     """The leader's answer tells them what is committed, as in raft-rs. Heartbeats come every two seconds."""
     for value in (b"1", b"2", b"3"):

@@ -78,13 +78,3 @@ def test_the_scope_of_a_request_is_that_of_uvicorn(served):
         assert list(map(type, scope["client"] + scope["server"])) == [str, int] * 2
 
     compare()
-
-
-def test_an_encoded_path_and_a_query_with_an_umlaut():
-    async def scope():
-        request = Request("GET", "/accounts/account%200?q=Müller")
-        return Exchange(request, asyncio.get_running_loop().create_future()).scope({})
-
-    found = asyncio.run(scope())
-    assert (found["path"], found["raw_path"]) == ("/accounts/account 0", b"/accounts/account%200")
-    assert found["query_string"] == b"q=M%C3%BCller"

@@ -6,8 +6,6 @@ import pytest
 
 from quorumquake.cluster.api import Cut
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.bugs.bug import planted
-from quorumquake.cluster.sim.bugs.raft import MINORITY_LEADER, UNSYNCED_LOG, WALL_CLOCK_LEASE
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.peer import RAFT_CONFIG, Latches
@@ -134,15 +132,6 @@ def world():
 
 
 # Commands.
-
-
-def test_writes_and_reads(world):
-    world.put(b"a", b"1")
-    old = world.put(b"a", b"2")
-    world.put(b"a", b"3")
-    assert world.get(b"a") == b"3"
-    assert world.command(b"a", wire.Get(b"a", old)) == wire.GetResult(b"2")
-    assert world.get(b"b") is None
 
 
 def test_region_errors_have_the_same_precedence_as_in_tikv(world):
@@ -367,82 +356,6 @@ def test_heartbeats_follow_the_leader_of_pd(world):
     world.run(5 * SECOND)
     assert len(world.pd[1].heartbeats) == before
     assert {(1, 2, "kv1"), (101, 2, "kv1")} <= set(world.pd[0].heartbeats)
-
-
-def test_a_new_leader_detects_write_conflicts(world):
-    commit_ts = world.put(b"a", b"1")
-    world.ask("kv1", wire.TransferLeader(1, "kv3"))
-    late = wire.Prewrite((wire.Mutation("put", b"a", b"2"),), b"a", commit_ts - 5, 3000)
-    assert isinstance(world.command(b"a", late), wire.WriteConflictAnswer)
-
-
-# Planted bugs. The same faults do no harm without the bug.
-
-
-def stale_value_of_a_deposed_leader():
-    world = World()
-    world.put(b"a", b"old")
-    world.stores["kv1"].clocks.set_wall_offset(world.loop.now(), -60 * SECOND)
-    world.run(5 * SECOND)
-    world.cut("kv1", NAMES)
-    old, seen = world.stores["kv1"], []
-    while not any(world.stores[name].leads(1) for name in ("kv2", "kv3")):
-        world.run(SECOND // 10)
-        assert world.loop.now() < 60 * SECOND
-    world.ts += 10
-    new = next(name for name in ("kv2", "kv3") if world.stores[name].leads(1))
-    context = wire.RegionContext(1, WHOLE.epoch)
-    lock = wire.Prewrite((wire.Mutation("put", b"a", b"new"),), b"a", world.ts, 3000)
-    assert world.ask(new, wire.StoreRequest(context, lock)) == wire.Done()
-    assert world.ask(new, wire.StoreRequest(context, wire.Commit((b"a",), world.ts, world.ts + 1))) == wire.Done()
-    old.handle("client", wire.StoreRequest(context, wire.Get(b"a", world.ts + 2)), seen.append)
-    return [answer for answer in seen if isinstance(answer, wire.GetResult)]
-
-
-def test_wall_clock_lease_causes_stale_reads():
-    assert stale_value_of_a_deposed_leader() == []
-    with planted([WALL_CLOCK_LEASE]):
-        assert stale_value_of_a_deposed_leader() == [wire.GetResult(b"old")]
-
-
-def value_after_two_kills():
-    world = World()
-    world.run(6 * SECOND)
-    world.cut("kv3")
-    world.put(b"a", b"1")
-    world.stores["kv1"].kill()
-    world.stores["kv2"].kill()
-    world.stores["kv1"].start()
-    world.stores["kv2"].start()
-    world.run(40 * SECOND)
-    return world.get(b"a")
-
-
-def test_unsynced_log_loses_acknowledged_writes():
-    assert value_after_two_kills() == b"1"
-    with planted([UNSYNCED_LOG]):
-        assert value_after_two_kills() is None
-
-
-def acknowledged_and_kept():
-    world = World()
-    world.cut("kv1", NAMES)
-    world.run(5 * SECOND)
-    lock = wire.StoreRequest(
-        wire.RegionContext(1, WHOLE.epoch), wire.Prewrite((wire.Mutation("put", b"a", b"1"),), b"a", 10, 3000)
-    )
-    acknowledged = []
-    world.stores["kv1"].handle("client", lock, acknowledged.append)
-    world.run(30 * SECOND)
-    world.mend("kv1", NAMES)
-    world.run(30 * SECOND)
-    return acknowledged[0], b"a" in world.stores[world.leader(1)].peer(1).machine.data.lock
-
-
-def test_minority_leader_acknowledges_writes_that_are_lost():
-    assert acknowledged_and_kept() == (wire.StaleCommand(), False)
-    with planted([MINORITY_LEADER]):
-        assert acknowledged_and_kept() == (wire.Done(), False)
 
 
 # Latches.

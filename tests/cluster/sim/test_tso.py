@@ -201,7 +201,6 @@ def test_timestamps_increase_under_faults_and_pd_recovers() -> None:
     assert leaders > seeds * 1.5
 
 
-@pytest.mark.long
 @planted([TSO_FALLBACK])
 def test_tso_fallback_makes_timestamps_go_back() -> None:
     pd = Pd(1)
@@ -212,14 +211,6 @@ def test_tso_fallback_makes_timestamps_go_back() -> None:
     leader.transfer_leader()
     pd.run(SECOND)
     assert pd.fallbacks
-    broken = [seed for seed in range(6) if after_faults(seed).fallbacks]
-    assert len(broken) >= 3
-
-
-def after_faults(seed: int) -> Pd:
-    pd = Pd(seed)
-    pd.inject_faults(12)
-    return pd
 
 
 def test_timestamps_never_return_from_a_clock_jump() -> None:

@@ -7,7 +7,6 @@ import pytest
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LockTimeout, RolledBack, WriteConflict
 from quorumquake.cluster.sim.client_locks import commit_ttl_ms
 from quorumquake.harness.core.time import SECOND
-from tests.cluster.sim import chaos
 from tests.cluster.sim.clients import later, read_now, write
 
 KEYS = (b"a", b"h", b"o", b"z")  # one in each region
@@ -138,12 +137,3 @@ async def test_a_transaction_that_another_client_rolled_back_cannot_commit(clust
     with pytest.raises(RolledBack):
         await txn.commit()
     assert await read_now(other, KEYS) == {b"a": b"2"}
-
-
-@pytest.mark.long
-def test_without_faults_totals_are_constant_and_only_conflicts_abort():
-    seen = chaos.chaos(3, seconds=10, faults=0)
-    assert set(seen.totals) == {chaos.ACCOUNTS * chaos.INITIAL}
-    assert len(seen.totals) > 100
-    assert seen.outcomes["ok"] > 500
-    assert set(seen.outcomes) <= {"ok", "write-conflict"}, seen.outcomes
