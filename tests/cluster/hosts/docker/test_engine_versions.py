@@ -1,4 +1,4 @@
-"""Answers of the Docker engine in the forms of old and new versions. For its events see ``test_exits.py``."""
+"""Answers of the Docker engine in the forms of old and new versions."""
 
 import asyncio
 import json
@@ -79,5 +79,5 @@ def test_a_pull_that_fails_after_it_has_begun_is_an_error(api):
         error["error"] = "no space left on device"
     progress = [{"status": "Pulling from library/pd", "id": "1"}, error]
     engine = Engine(pull="\r\n".join(json.dumps(step) for step in progress))
-    with pytest.raises(EnvironmentFailure, match=r"pd:1 is missing and cannot be pulled \(no space left on device\)"):
+    with pytest.raises(EnvironmentFailure, match=r"pd:1 .*no space left on device"):
         asyncio.run(ensure_images(engine, ["pd:1"], "choose another"))

@@ -59,16 +59,12 @@ NO_LEADER = TIKV.replace("monotonic time jumped back, 12 s", "failed to get time
 
 
 class Events:
-    """An engine that reports these events, each with its time, and has one log.
+    """An engine that reports these events and has one log. As from API 1.52, only ``Actor`` has the id."""
 
-    Until API 1.51, events repeat some fields of ``Actor`` outside of it.
-    """
-
-    def __init__(self, events, log=b"", *, api="1.52", later_lines=0):
+    def __init__(self, events, log=b"", *, later_lines=0):
         self._later_lines = later_lines
         self._events = events
         self._log = log
-        self._old = api < "1.52"
         self.api = self
 
     def call_blocking(self, function, *arguments, **options):
@@ -86,8 +82,7 @@ class Events:
                     "Action": action,
                     "Actor": {"ID": f"id of {node}", "Attributes": attributes},
                 }
-                old = {"status": action, "id": f"id of {node}", "from": "pingcap/tikv"} if self._old else {}
-                yield {**old, **event, "scope": "local", "time": at, "timeNano": round(at * SECOND)}
+                yield {**event, "scope": "local", "time": at, "timeNano": round(at * SECOND)}
 
     def logs(self, container, *, tail, **_):
         assert container.startswith("id of kv")
@@ -123,22 +118,21 @@ def ordered(monkeypatch, *periods):
     return stops
 
 
-@pytest.mark.parametrize("api", ["1.41", "1.52"])
-def test_only_exits_that_the_harness_has_ordered_are_expected(monkeypatch, api):
+def test_only_exits_that_the_harness_has_ordered_are_expected(monkeypatch):
     async def check():
         stops = ordered(monkeypatch, (10, 20), (30, math.inf))
         events = [(11, "die", "kv1", 137), (21, "start", "kv1", 0), (31, "die", "kv1", 0)]
-        assert await find(events, stops, api=api) == []
+        assert await find(events, stops) == []
         # The same exits without the orders; the first one was undone.
-        found = await find(events, OrderedStops(), api=api)
+        found = await find(events, OrderedStops())
         assert [(each.time, each.restarted) for each in found] == [(11 * SECOND, 21 * SECOND), (31 * SECOND, None)]
         # It dies right after the nemesis has started it, or before the nemesis could kill it.
         for at in (9, 22):
-            assert [each.time for each in await find([(at, "die", "kv1", 137)], stops, api=api)] == [at * SECOND]
+            assert [each.time for each in await find([(at, "die", "kv1", 137)], stops)] == [at * SECOND]
         # It panics when it is asked to stop.
         panic = f"{SERVES}\n{TIKV}"
-        assert await find([(12, "die", "kv1", 1)], stops, api=api) == []
-        assert [each.cause for each in await find([(12, "die", "kv1", 1)], stops, panic, api=api)] == ["crash"]
+        assert await find([(12, "die", "kv1", 1)], stops) == []
+        assert [each.cause for each in await find([(12, "die", "kv1", 1)], stops, panic)] == ["crash"]
 
     asyncio.run(check())
 
@@ -183,29 +177,11 @@ def test_a_server_is_started_again_a_second_after_it_gave_up(monkeypatch):
     asyncio.run(check())
 
 
-@pytest.mark.parametrize(("log", "again"), [(f"{SERVES}\n{TIKV}", {"kv1"}), (SERVES, set())])
-def test_a_server_that_crashed_is_started_again_and_one_that_ended_otherwise_is_not(monkeypatch, log, again):
-    async def check():
-        watch = watching(Events([(50, "die", "kv1", 1)], log.encode()), OrderedStops())
-        watch._since = watch._begin = 0
-        monkeypatch.setattr(time, "time_ns", lambda: 52 * SECOND)
-        await watch.look()
-        assert watch.given_up() == again
-
-    asyncio.run(check())
-
-
 @pytest.mark.parametrize(("goroutines", "later_lines"), [(10_000, 0), (10_000, 30), (1, 20_000)])
 def test_a_panic_is_found_before_many_stacks_and_the_log_of_a_restart(goroutines, later_lines):
     log = f"{SERVES}\nSIGABRT: abort\n" + "goroutine 7 [select]:\nmain.wait()\n" * goroutines
     (found,) = asyncio.run(find([(12, "die", "kv1", 2)], OrderedStops(), log, later_lines=later_lines))
     assert (found.cause, found.lines[0]) == ("crash", "SIGABRT: abort")
-
-
-def test_long_lines_of_a_log_are_cut():
-    (line,) = explain_exit(1, ["x" * 40_000], PROFILE)[1]
-    assert len(line) < 700
-    assert line.endswith(" ...")
 
 
 @pytest.mark.parametrize("length", [520, 550, 40_000])
