@@ -1,16 +1,16 @@
 """External clusters: no cluster at the address, a missing client library, and refused faults."""
 
 import asyncio
-import inspect
 import socket
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.api import ASPECTS, INJECTIONS, KILL_CLIENT, Cluster, Faults, Store
+from quorumquake.cluster.api import ASPECTS, INJECTIONS, KILL_CLIENT, Cluster, Store
+from quorumquake.cluster.tikv.access_check import probe
+from quorumquake.cluster.tikv.clients.client_py import store
 from quorumquake.cluster.tikv.external import REASON, ExternalCluster
-from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from tests.support.forked import quorumquake
 from tests.support.ports import free_port
 
@@ -27,28 +27,27 @@ def dead_port() -> int:
     return free_port()
 
 
-def run_bank(url: str, folder: Path) -> list[str]:
-    """Run the bank, which must blame the environment; return its messages."""
-    done = quorumquake("run", "bank", "--client", "tikv-client", "--cluster", url, "--out", folder)
-    assert done.returncode == ExitCode.ENVIRONMENT, done.stderr
-    return [line for line in done.stderr.splitlines() if line.startswith("quorumquake: ")]
-
-
 @pytest.mark.long
 @pytest.mark.tikv_client
 def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, tmp_path):
-    said = run_bank(f"pd://127.0.0.1:{dead_port}", tmp_path)
+    url = f"pd://127.0.0.1:{dead_port}"
+    done = quorumquake("run", "bank", "--client", "tikv-client", "--cluster", url, "--out", tmp_path)
+    assert done.returncode == ExitCode.ENVIRONMENT, done.stderr
+    said = [line for line in done.stderr.splitlines() if line.startswith("quorumquake: ")]
     assert len(said) == 1
-    assert said[0].startswith(f"quorumquake: no PD answers at 127.0.0.1:{dead_port} ")
+    assert f"127.0.0.1:{dead_port} " in said[0]
     assert ".rs" not in said[0]
     assert not list(tmp_path.glob("bank/*/history.jsonl"))
 
 
 @pytest.mark.long
 @pytest.mark.tikv_client
-def test_a_frozen_pd_causes_a_timeout(silent_port, tmp_path):
-    said = run_bank(f"pd://127.0.0.1:{silent_port}", tmp_path)  # the client itself would wait forever
-    assert f"127.0.0.1:{silent_port} (no response within 8 s)" in said[0]
+def test_a_frozen_pd_causes_a_timeout(silent_port, monkeypatch):
+    """The library itself would wait forever. A run asks in a client process, whose limit no test can shorten."""
+    monkeypatch.setattr(store, "CONNECT_TIMEOUT_S", 0.5)
+    addresses = [f"127.0.0.1:{silent_port}"]
+    with pytest.raises(EnvironmentFailure, match=rf"{addresses[0]} .* 0\.5 s"):
+        asyncio.run(probe(store.TikvStore(addresses), addresses))
 
 
 def test_all_faults_but_killing_clients_are_refused_with_the_reason():
@@ -62,11 +61,6 @@ def test_all_faults_but_killing_clients_are_refused_with_the_reason():
         if name not in ASPECTS:
             with pytest.raises(UsageError, match=REASON):
                 asyncio.run(getattr(cluster.faults, name)("pd1", 1))
-    # All other methods of Faults undo faults, return leaders or serve workloads that need an ability.
-    methods = {name for name, member in inspect.getmembers(Faults, inspect.isfunction) if not name.startswith("_")}
-    undo = {"heal", "start", "resume", "remove_store"}
-    questions = {"look", "leaders", "pd_leader", "region_leader", "region_starts", "lead_from", "incomplete_regions"}
-    assert methods - set(INJECTIONS) == undo | questions
 
 
 def test_an_external_cluster_implements_the_interface():

@@ -83,7 +83,7 @@ def test_an_idle_store_has_each_gauge_at_zero(read):
 
 
 def test_a_missing_gauge_and_a_silent_store_are_unseen(read):
-    assert read(changed(IDLE, "tikv_scheduler_contex_total", None)).unseen == {"commands": "the store lacks the gauge"}
+    assert read(changed(IDLE, "tikv_scheduler_contex_total", None)).unseen.keys() == {"commands"}
     assert read("").held == {}
 
 

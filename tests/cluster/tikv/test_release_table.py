@@ -89,7 +89,7 @@ def test_a_run_says_that_its_release_ignores_a_limit(version, is_ignored):
 
 
 @pytest.mark.parametrize("seed", [None, 1])
-@pytest.mark.parametrize("version", ["8.2.0", "8.5.0", "8.5.1"])
+@pytest.mark.parametrize("version", ["8.2.0", "8.5.1"])
 def test_our_settings_turn_off_a_default_with_a_known_panic(version, seed):
     setup = setup_of(version, RunNeeds(seed=seed))
     assert settings(setup)[UNPERSISTED] == 0

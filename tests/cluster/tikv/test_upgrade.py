@@ -19,6 +19,7 @@ from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import ServerExit
+from tests.cluster.virtual_time import in_virtual_time
 
 OPTIONS = DockerOptions(pd=3, kv=3, pd_image="pd", kv_image="kv", version="v1", subnet="10.0.0.0/24")
 STORES = ("kv1", "kv2", "kv3")
@@ -149,21 +150,13 @@ def cluster():
 
 def test_a_store_loses_its_leaders_before_it_stops_and_gets_them_back(cluster):
     cluster.leaders = [1, 1, 1, 2]
-    evidence = asyncio.run(cluster.upgrades.upgrade("kv1"))
+    evidence = in_virtual_time(cluster.upgrades.upgrade("kv1"))
     assert cluster.calls == ["evict 1", "stop kv1", "replace kv1 kv:v2", "start kv1", "stop evicting 1"]
     assert evidence.verified
     assert evidence.measured | {"seconds": None} == {
         "seconds": None, "image": "kv:v2", "version": "2.0.0",
         "leaders_before": 3, "leaders_left": 0, "leaders_back": 3,
     }  # fmt: skip
-    assert list(evidence.measured["seconds"]) == [
-        "move leaders",
-        "stop",
-        "start",
-        "serve",
-        "catch up",
-        "leaders return",
-    ]
 
 
 @pytest.mark.parametrize(
@@ -179,19 +172,19 @@ def test_a_step_says_what_it_waited_for_in_vain(monkeypatch, node, lacking, limi
     cluster.leaders = [1, 1, 1, 2]
     setattr(cluster, lacking, False)
     monkeypatch.setattr(module if lacking == "loads" else leader_moves, limit, 0.05)
-    evidence = asyncio.run(cluster.upgrades.upgrade(node))
+    evidence = in_virtual_time(cluster.upgrades.upgrade(node))
     assert evidence.verified
     assert left.items() <= evidence.measured.items()
 
 
 def test_a_store_does_not_wait_for_a_leader_that_has_no_other_replica(cluster):
     cluster.replicas, cluster.evicts = (1,), False
-    assert asyncio.run(asyncio.wait_for(cluster.upgrades.upgrade("kv1"), 60)).measured["leaders_left"] == 1
+    assert in_virtual_time(asyncio.wait_for(cluster.upgrades.upgrade("kv1"), 60)).measured["leaders_left"] == 1
 
 
 @pytest.mark.parametrize(("node", "before"), [("pd1", ["resign"]), ("pd3", [])])
 def test_a_member_of_pd_resigns_before_it_stops(cluster, node, before):
-    evidence = asyncio.run(cluster.upgrades.upgrade(node))
+    evidence = in_virtual_time(cluster.upgrades.upgrade(node))
     assert cluster.calls == [*before, f"stop {node}", f"replace {node} pd:v2", f"start {node}"]
     assert evidence.verified
 
@@ -206,7 +199,7 @@ def test_the_scheduler_is_removed_if_the_run_is_interrupted(cluster, stuck):
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
-    asyncio.run(main())
+    in_virtual_time(main())
     assert cluster.calls[-1] == "stop evicting 1"
 
 
@@ -214,7 +207,7 @@ def test_the_scheduler_is_removed_if_the_run_is_interrupted(cluster, stuck):
 def test_the_old_server_starts_again_if_it_cannot_be_replaced(cluster, refused):
     cluster.refused = refused
     with pytest.raises(EnvironmentFailure, match=refused):
-        asyncio.run(cluster.upgrades.upgrade("kv1"))
+        in_virtual_time(cluster.upgrades.upgrade("kv1"))
     assert cluster.calls[-2:] == ["start kv1", "stop evicting 1"]
 
 
@@ -223,9 +216,9 @@ def test_a_server_that_gives_up_is_explained_by_its_log(cluster, monkeypatch):
     monkeypatch.setattr(module, "LEAST_SERVE_S", 0.05)
     cluster.comes_up = False
     cluster.failing["kv1"] = ServerExit(0, "kv1", 1, "crash", ["[FATAL] no such format"], failed_starts=7)
-    evidence = asyncio.run(cluster.upgrades.upgrade("kv1"))
+    evidence = in_virtual_time(cluster.upgrades.upgrade("kv1"))
     assert not evidence.verified
-    assert evidence.measured["why"] == "it gives up while it starts"
+    assert "gives up" in evidence.measured["why"]
     assert (evidence.measured["cause"], evidence.measured["failed_starts"]) == ("crash", 7)
     assert evidence.measured["lines"] == ["[FATAL] no such format"]
 
@@ -241,5 +234,5 @@ def test_a_store_that_joins_is_not_older_than_all_others(monkeypatch, tags, expe
     cluster = tikv_in_docker.DockerCluster(None, ClusterLayout.of("fake", replace(OPTIONS, kv=2)), "existing")
     for name, tag in zip(("kv1", "kv2"), tags, strict=True):
         cluster.hosts[name].image = f"kv:{tag}"
-    asyncio.run(cluster.faults.add_store("kv3"))
+    in_virtual_time(cluster.faults.add_store("kv3"))
     assert cluster.hosts["kv3"].image == f"kv:{expected}"

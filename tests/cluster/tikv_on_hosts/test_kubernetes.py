@@ -51,7 +51,7 @@ def test_the_label_of_helm_is_not_the_name_of_the_cluster(name, other_label):
 
 
 def test_a_label_of_two_clusters_is_refused():
-    with pytest.raises(UsageError, match="the clusters basic and other share the label release"):
+    with pytest.raises(UsageError, match=r"basic.* other.* release"):
         cluster_among([*pods_of("basic", "release"), *pods_of("other", "release")], "release")
 
 

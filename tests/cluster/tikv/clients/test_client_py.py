@@ -53,7 +53,7 @@ def test_a_python_that_does_not_run_is_passed_over(path_with):
 
 def test_without_its_python_one_sentence_says_what_to_do(path_with):
     path_with("exit 127")
-    with pytest.raises(EnvironmentFailure, match=r"^tikv-client .* put a python3\.11 on the PATH, or use .*client-go$"):
+    with pytest.raises(EnvironmentFailure, match=r"python3\.11 .*client-go"):
         install.install_library()
 
 

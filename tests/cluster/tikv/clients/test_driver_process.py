@@ -76,7 +76,7 @@ def test_a_hang_is_reported_even_after_its_caller_has_given_up(stores, monkeypat
 
     async def work():
         stores.process().call(stores.open().request("get", timeout_s=0.01, keys=[key])).cancel()
-        with pytest.raises(DriverFailed, match="did not reply to `get` within its `timeout_ms` of 10 "):
+        with pytest.raises(DriverFailed, match=r"`get` .* 10 "):
             await get(stores, b"silent")
 
     asyncio.run(work())

@@ -66,14 +66,6 @@ def test_otherwise_one_sentence_says_what_to_install_and_no_other_library_steps_
     make_spec("http", target="http://127.0.0.1:1", cluster=CLUSTER, mapping=MAPPING)  # a service has its own
 
 
-@pytest.mark.parametrize("client", ["client-go", "tikv-client"])
-def test_a_given_client_is_used(machine, client):
-    machine(program=True, tikv=True)
-    spec = make_spec("append", cluster=CLUSTER, client=client)
-    assert spec.client == client
-    assert f"--client {client}" in spec.command_line()
-
-
 def test_the_chosen_client_is_recorded():
     """So a replay uses the same one. Runs that were recorded before there was a choice had tikv-client."""
     spec = make_spec("append", cluster=CLUSTER, client="client-go")

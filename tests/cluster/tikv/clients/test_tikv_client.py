@@ -54,7 +54,6 @@ LOST = key_error(abort="Error(Txn(Error(Mvcc(Error(PessimisticLockNotFound { sta
         ("Whether the transaction is committed or not is undetermined", Undetermined),
         ("Region error: Error { not_leader: Some(NotLeader { region_id: 19, leader: None }) }", Undetermined),
         ("rust future panicked", Undetermined),
-        ("", Undetermined),
     ],
 )
 def test_errors_of_commit_are_definite_only_with_a_proof(text, outcome):

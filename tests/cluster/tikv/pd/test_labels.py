@@ -11,7 +11,7 @@ from quorumquake.cluster.tikv.pd.api import PdRegion, StoreInfo
 from quorumquake.cluster.tikv.pd.placement import keep_apart
 from quorumquake.cluster.tikv.setup.store_labels import why_not_replaced
 from quorumquake.harness.config.deployment import Labels
-from quorumquake.harness.core.virtual_time import VirtualLoop
+from tests.cluster.virtual_time import in_virtual_time
 
 
 def stores(*places):
@@ -71,7 +71,7 @@ def test_the_run_waits_until_pd_has_spread_the_replicas(at_first):
     api = SimpleNamespace(location_keys=["zone", "host"], regions=regions, stores=lambda: asyncio.sleep(0, all_stores))
     api.replicas = lambda: asyncio.sleep(0, 3)
     options = SimpleNamespace(labels=Labels({}, api.location_keys, zone_key="zone"), has_rules=False)
-    facts = asyncio.run(labelled.wait_for_spread(api, options, print))
+    facts = in_virtual_time(labelled.wait_for_spread(api, options, print))
     assert facts == {"replicas_in_zones": {"1, 1, 1": 1}}
 
 
@@ -95,6 +95,4 @@ def test_a_zone_is_crowded_only_if_pd_could_have_moved_a_replica_out(places, cro
         replicas=lambda: asyncio.sleep(0, 3),
     )
     options = SimpleNamespace(labels=Labels({}, api.location_keys, zone_key="zone"), has_rules=False)
-    assert (
-        VirtualLoop().run_until_complete(labelled.wait_for_spread(api, options, print)).get("crowded_zones") == crowded
-    )
+    assert in_virtual_time(labelled.wait_for_spread(api, options, print)).get("crowded_zones") == crowded

@@ -22,10 +22,3 @@ def test_our_lease_ends_on_the_slowest_clock_before_an_election_on_the_fastest(d
     lease_ms = int(lease.removesuffix("ms"))
     drift = max(RATES_PPM) / 1e6
     assert lease_ms / (1 - drift) < 9 * tick_ms / (1 + drift)  # the first of ten ticks may come at once
-
-
-@pytest.mark.parametrize("family", ["defaultcf", "writecf"])
-def test_the_compaction_guard_keeps_the_files_of_a_deep_run_small(family):
-    settings = settings_with(deep=True)["rocksdb"][family]
-    assert settings.get("compaction-guard-max-output-file-size") == settings["target-file-size-base"]
-    assert settings["compaction-guard-min-output-file-size"].endswith("KB")

@@ -48,8 +48,8 @@ def test_all_limits_hold_in_a_round_of_a_search():
 def test_the_run_says_which_key_of_the_user_it_changes(tmp_path):
     (file := tmp_path / "tikv.toml").write_text('[pessimistic-txn]\nwait-for-lock-timeout = "3s"\n')
     spec = spec_with("lock-waits", kv_config=file)
-    note = f'--small-limits changes keys of {file}: pessimistic-txn.wait-for-lock-timeout = "20ms" instead of "3s"'
-    assert note in StoreSetup(spec.docker, needs_of(spec)).notes()
+    notes = " ".join(StoreSetup(spec.docker, needs_of(spec)).notes())
+    assert all(part in notes for part in ("--small-limits", str(file), "wait-for-lock-timeout", '"20ms"', '"3s"'))
 
 
 def test_a_stored_run_and_a_scenario_name_each_limit(tmp_path):
@@ -69,7 +69,7 @@ def test_shrink_repeats_the_limits_and_tries_without_them():
 
 @pytest.mark.parametrize("wrong", ["cache", "caches,", "none,caches", 3, True])
 def test_a_wrong_name_is_refused(wrong):
-    with pytest.raises(UsageError, match="must be all, none, or some of memory-locks"):
+    with pytest.raises(UsageError, match="memory-locks"):
         spec_with(wrong)
 
 

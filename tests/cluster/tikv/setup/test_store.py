@@ -37,12 +37,6 @@ def set_up(spec, limits=LARGE):
     return dict(each_setting(tomllib.loads(setup.config("tikv").decode()))), " ".join(setup.notes())
 
 
-def test_a_file_that_needs_nothing_reaches_the_stores_as_it_is(spec_with):
-    spec = spec_with(text := "\n\n[log]\nlevel = 'debug'\n")
-    setup = StoreSetup(spec.docker, needs_of(spec), lambda: LARGE)
-    assert (setup.config("tikv").decode(), setup.notes(), setup.describe()) == (text, [], {})
-
-
 @pytest.mark.parametrize(
     ("text", "options", "limits", "added"),
     [

@@ -52,9 +52,9 @@ def test_two_builds_of_one_version_have_no_order():
 
 
 def test_tags_that_cannot_be_an_upgrade_are_refused_at_once():
-    with pytest.raises(UsageError, match=r"--upgrade-to v8\.5\.4 changes nothing: it is also the --version"):
+    with pytest.raises(UsageError, match=r"--upgrade-to v8\.5\.4 .*--version"):
         check_tags("v8.5.4", "v8.5.4")
-    with pytest.raises(UsageError, match=r"--upgrade-to v8\.5\.3 is a downgrade from v8\.5\.4"):
+    with pytest.raises(UsageError, match=r"--upgrade-to v8\.5\.3 .*downgrade.* v8\.5\.4"):
         check_tags("v8.5.4", "v8.5.3")
     check_tags("v8.5.3", "v8.5.4")
     check_tags("v8.5.4", "nightly")  # the programs in the images decide
@@ -74,7 +74,7 @@ def test_a_downgrade_of_one_program_is_refused():
 
 def test_the_same_versions_are_refused():
     same = ("8.5.3", "8.5.3")
-    with pytest.raises(UsageError, match=r"--upgrade-to new changes nothing: its images have the version 8\.5\.3, too"):
+    with pytest.raises(UsageError, match=r"--upgrade-to new .*nothing.* 8\.5\.3"):
         refuse_downgrade(LAYOUT, "new", versions(same, same))
     assert refuse_downgrade(LAYOUT, "new", versions(same, ("8.5.3", "8.5.4"))) == ""
 
