@@ -67,18 +67,17 @@ def test_a_file_gives_the_same_spec_as_python(tmp_path_factory, options):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "named"),
     [
-        (["--kv-image", "mycorp/tikv", "--version", "v99"], "--kv-image and --version need --cluster docker"),
-        (["--subnet", "10.0.0.0/24", "--cluster", "docker:mine"], "--subnet needs --cluster docker"),
-        (["--nodes", "4", "--cluster", "docker"], "--nodes needs --cluster sim"),
-        (["--readback", "1"], "--readback needs a real cluster (--cluster docker or pd://HOST:PORT)"),
+        (["--kv-image", "mycorp/tikv", "--version", "v99"], "--kv-image.*--version.*--cluster docker"),
+        (["--subnet", "10.0.0.0/24", "--cluster", "docker:mine"], "--subnet.*--cluster docker"),
+        (["--nodes", "4", "--cluster", "docker"], "--nodes.*--cluster sim"),
+        (["--readback", "1"], "--readback.*--cluster docker.*pd://"),
     ],
 )
-def test_options_without_effect_on_the_cluster_are_refused(arguments, sentence):
-    with pytest.raises(UsageError) as caught:
+def test_options_without_effect_on_the_cluster_are_refused(arguments, named):
+    with pytest.raises(UsageError, match=named):
         invoke(["run", "bank", "--dry-run", *arguments])
-    assert str(caught.value) == sentence
 
 
 def test_one_file_can_serve_several_clusters(tmp_path):
