@@ -126,7 +126,7 @@ def test_the_invocation_is_recorded_before_the_client_is_called():
         assert bench.history[op.index] == op
         return op.replace(type=OK)
 
-    virtual(behave).run(reads(5))
+    assert virtual(behave).run(reads(5)).ok == 5
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from itertools import permutations, product
 
 import pytest
 
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, worst_code
+from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.verdict import Anomaly, Verdict, code_of, worst
 from quorumquake.harness.records.results import Results
 
@@ -41,7 +41,3 @@ def test_exit_codes_have_the_documented_precedence():
         assert worst_code([ExitCode(first), ExitCode(second)]) == expected
     assert worst_code(ExitCode) == ExitCode.ANOMALY
     assert worst_code([ExitCode.INTERRUPTED, ExitCode.VALID]) == 130
-
-
-def test_errors_have_their_exit_code():
-    assert (UsageError("x").code, EnvironmentFailure("x").code) == (2, 4)

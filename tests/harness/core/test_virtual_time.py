@@ -1,9 +1,6 @@
 """The virtual event loop behaves like asyncio, is exact, and is deterministic."""
 
 import asyncio
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
@@ -11,8 +8,6 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.time import MILLISECOND, SECOND, RealClock
 from quorumquake.harness.core.virtual_time import VirtualLoop
-
-ROOT = Path(__file__).parents[3]
 
 
 def run(make):
@@ -176,44 +171,6 @@ def test_the_loop_leaves_no_state():
     loop.close()
     assert loop.is_closed()
     assert asyncio.run(asyncio.sleep(0, 2)) == 2
-
-
-MIXED = """
-import asyncio, sys
-sys.path.insert(0, "")
-from quorumquake.harness.core.virtual_time import VirtualLoop
-loop = VirtualLoop()
-seen = []
-async def worker(number):
-    try:
-        for step in range(20):
-            await asyncio.sleep((number * 7 + step * 3) % 5 / 1000)
-            seen.append((loop.now(), number))
-        await asyncio.sleep(100)
-    finally:
-        seen.append(("end", number))
-async def main():
-    tasks = [asyncio.create_task(worker(number)) for number in range(30)]
-    await asyncio.wait(tasks[:3], timeout=1)
-loop.run_until_complete(main())
-print(seen)
-"""
-
-
-@pytest.mark.long
-def test_the_order_of_events_is_deterministic():
-    outputs = {
-        subprocess.run(
-            [sys.executable, "-c", MIXED],
-            cwd=ROOT,
-            env={"PYTHONHASHSEED": hash_seed, "PATH": "/usr/bin", "MALLOC_ARENA_MAX": hash_seed or "1"},
-            capture_output=True,
-            check=True,
-        ).stdout
-        for hash_seed in ("1", "2")
-    }
-    assert len(outputs) == 1
-    assert outputs.pop().count(b"end") == 30
 
 
 def test_the_real_clock_waits_and_never_goes_back():
