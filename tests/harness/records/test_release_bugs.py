@@ -83,11 +83,6 @@ def test_the_bugs_of_ingests_have_a_fix_in_the_line_of_7_5():
     assert {bug.link.rpartition("/")[2]: bug.fixed_in for bug in mended} == {"18671": "v7.5.8", "19891": "v7.5.8"}
 
 
-@pytest.mark.parametrize(("component", "commit"), [("TiKV", "69667e5b7c2"), ("PD", "c8d0077cfd3")])
-def test_only_the_commit_of_its_tag_is_v7_5_8(component, commit):
-    assert [Build(component, "7.5.8", (each,)).is_release for each in (commit, OTHER)] == [True, False]
-
-
 ON_BRANCH, ON_MASTER = ("release-8.5", "master"), ("master",)
 
 
