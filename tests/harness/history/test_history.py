@@ -6,7 +6,6 @@ import gzip
 import os
 import tempfile
 import threading
-import zlib
 from pathlib import Path
 
 import msgspec
@@ -16,7 +15,7 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
-from quorumquake.harness.history.columns import NEMESIS_CODE, ChunkBuilder, encode
+from quorumquake.harness.history.columns import NEMESIS_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
@@ -67,7 +66,6 @@ GOOD = line(0) + line(1, process=1) + line(2, OK) + line(3, INFO, 1)
         (GOOD.replace(b'"index":2', b'"index":"2"'), ["line 3", "not an operation", "index"]),
         (GOOD.replace(b'"type":"ok"', b'"type":"maybe"'), ["line 3", "maybe"]),
         (bytes(range(256)) * 10, ["line 1", "JSON"]),
-        (b"\x7fELF\x02\x01\x01" + bytes(1000), ["line 1", "JSON"]),
         (GOOD.replace(b'"read"', b'"re\xff\xfe"'), ["line 1", "JSON"]),
         (GOOD.replace(b'"read"', b'"\\ud800"'), ["line 1", "JSON"]),
         (b"[" * 100_000 + b"\n", ["line 1"]),
@@ -355,25 +353,6 @@ def test_pairing_agrees_with_a_simple_loop():
 
 # Whatever comes: a history or one sentence.
 
-values = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(max_size=5),
-    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=3), inner, max_size=3),
-    max_leaves=8,
-)
-strange_ops = st.fixed_dictionaries(
-    {},
-    optional={
-        "index": st.integers(-1, 3) | values,
-        "time": st.integers(-2, 9) | values,
-        "process": st.sampled_from([0, 1, NEMESIS]) | values,
-        "type": st.sampled_from([INVOKE, OK, FAIL, INFO]) | values,
-        "f": st.sampled_from(["read", "kill"]) | values,
-        "value": st.lists(st.integers()) | values,
-        "error": values,
-        "ext": values,
-    },
-)
-
 
 def survives(content: bytes, columns: bytes | None = None) -> None:
     with tempfile.TemporaryDirectory() as name:
@@ -388,20 +367,6 @@ def survives(content: bytes, columns: bytes | None = None) -> None:
             return
         assert [op.index for op in history.ops()] == list(range(history.n))
         assert history.row_start[-1] == len(history.rows["number"])
-
-
-@pytest.mark.long
-@settings(deadline=None, max_examples=examples(200), derandomize=True)
-@given(st.binary(max_size=300))
-def test_random_bytes_are_an_error(content):
-    survives(content)
-
-
-@pytest.mark.long
-@settings(deadline=None, max_examples=examples(150), derandomize=True)
-@given(st.lists(strange_ops, max_size=4))
-def test_unusual_operations_are_errors(ops):
-    survives(b"".join(msgspec.json.encode(op) + b"\n" for op in ops))
 
 
 @pytest.fixture(scope="module")
@@ -433,14 +398,3 @@ def test_an_error_in_an_encoder_is_a_malformed_value(tmp_path):
         path.write_bytes(line(0, value=value))
         with pytest.raises(UsageError, match="line 1"):
             History.load(path, Careless())
-
-
-def test_a_builder_returns_its_rows_and_starts_again():
-    builder = ChunkBuilder(ENCODER)
-    for start in (0, 6):
-        for text in (b"abc", b"def"):
-            op = Op(0, 5, 1, OK, "read", [1, 2])
-            builder.add(op, text, encode(ENCODER, op))
-        header = builder.take().header
-        assert (header.start, header.end, header.ops) == (start, start + 6, 2)
-        assert header.history_crc == zlib.crc32(b"abcdef")

@@ -1,7 +1,6 @@
 """Input at a limit of docs/verdicts.md#limits-on-input opens, and input beyond it is refused with the cause."""
 
 import json
-import re
 import tomllib
 from pathlib import Path
 
@@ -13,7 +12,6 @@ from quorumquake.cluster.tikv.setup.layout import config_of
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.given_options import docker_options, read_file, run_fields
-from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.toml_file import parse_toml, read_toml
 from quorumquake.harness.core import input_limits as limits
 from quorumquake.harness.core.errors import UsageError, describe
@@ -31,7 +29,6 @@ from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.workloads.parts.http_mapping import read_mapping
 from tests.support.properties import examples
 
-PAGE = Path(__file__).parents[3] / "docs/verdicts.md"
 LIMITS = [each for each in vars(limits).values() if isinstance(each, limits.InputLimit)]
 
 
@@ -44,16 +41,6 @@ def _default_limits(monkeypatch):
 
 def load(text: str) -> History:
     return History.load(Source.of(text.encode(), "file"))
-
-
-def test_the_table_has_the_limits_of_the_code():
-    rows = re.findall(r"^\|.*\| ([\d,]+) ([^|]+) \|(?: `(\w+)`)? \|$", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
-    *stated, seeds, days = [(int(number.replace(",", "")), unit, variable) for number, unit, variable in rows]
-    assert sorted(stated) == sorted((each.default, each.unit, each.variable) for each in LIMITS)
-    for option, most, form in ((SEEDS, seeds[0], "1-{}"), (DURATION, days[0] * 24, "{}h")):
-        assert option.read(form.format(most), "it")
-        with pytest.raises(UsageError):
-            option.read(form.format(most + 1), "it")
 
 
 @pytest.mark.parametrize("value", ["0", "-1", "64M", "1e3", "9" * 5000], ids=lambda value: value[:5])

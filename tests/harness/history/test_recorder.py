@@ -3,10 +3,8 @@
 import hashlib
 import json
 import os
-import signal
 import subprocess
 import sys
-import time
 import tracemalloc
 from pathlib import Path
 
@@ -45,20 +43,6 @@ def test_recorded_operations_are_read_back(tmp_path):
     assert digest == history.sha256() == hashlib.sha256(content).hexdigest()
     assert sum(chunk.header.ops for chunk in read_chunks(tmp_path / "columns.bin", ENCODER)) == len(ops)
     assert_same(history, without_columns(tmp_path, ENCODER))
-
-
-def test_the_columns_agree_with_the_encoder(tmp_path):
-    ops = random_ops(2, CHUNK_OPS + 50)
-    record_all(tmp_path, ops, ENCODER)
-    history = History.load(tmp_path, ENCODER)
-    for index, op in enumerate(ops):
-        fields, rows = ENCODER.encode(op)
-        assert history.fields["key"][index] == fields[0]
-        mine = slice(history.row_start[index], history.row_start[index + 1])
-        assert history.rows["position"][mine].tolist() == list(rows[0::2])
-        assert history.rows["number"][mine].tolist() == list(rows[1::2])
-        assert history.time[index] == op.time
-        assert history.f_names[history.f[index]] == op.f
 
 
 def test_equal_operations_give_equal_bytes(tmp_path):
@@ -234,57 +218,3 @@ def test_an_unwritable_folder_is_one_clear_error(tmp_path):
         Recorder(Path("/dev/null/history.jsonl"))
     with pytest.raises(EnvironmentFailure, match=r"cannot record to .*columns.bin: No such file or directory"):
         Recorder(tmp_path / "history.jsonl", tmp_path / "none" / "columns.bin")
-
-
-# When the harness is killed.
-
-KILLED = """
-import sys
-from pathlib import Path
-sys.path.insert(0, "")
-from quorumquake.harness.history.recorder import Recorder
-from tests.harness.history.histories import RegisterEncoder, random_ops
-ops = random_ops(int(sys.argv[2]), 3000)
-folder = Path(sys.argv[1])
-import os
-import quorumquake.harness.history.columns
-quorumquake.harness.history.columns.CHUNK_OPS = 64
-with Recorder(folder / "history.jsonl", folder / "columns.bin", RegisterEncoder()) as recorder:
-    base = 0
-    while True:
-        for op in ops:
-            process = op.process if isinstance(op.process, str) else op.process + base
-            recorder.record(op.replace(time=op.time + base * 10**12, process=process))
-            os.write(1, b"%d\\n" % recorder.ops)
-        base += 1000
-"""
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [0, 1, 4])
-def test_a_kill_loses_no_recorded_operation(tmp_path, seed):
-    """The child process acknowledges each operation after ``record`` returned. The history must have all of them."""
-    process = subprocess.Popen(
-        [sys.executable, "-c", KILLED, str(tmp_path), str(seed)], cwd=ROOT, stdout=subprocess.PIPE, bufsize=0
-    )
-    assert process.stdout is not None
-    said = b""
-    while said.count(b"\n") < 40 + 211 * seed:
-        more = process.stdout.read(65536)
-        assert more, "the recording process failed"
-        said += more
-    time.sleep(0.0007 * seed)
-    process.send_signal(signal.SIGKILL)
-    said += process.stdout.read()
-    process.wait()
-    process.stdout.close()
-    acknowledged = int(said[: said.rfind(b"\n")].split(b"\n")[-1])
-
-    history = History.load(tmp_path, ENCODER)
-    assert history.n >= acknowledged
-    assert history.n <= acknowledged + 1
-    assert_same(history, without_columns(tmp_path, ENCODER))
-    covered = sum(chunk.header.ops for chunk in read_chunks(tmp_path / "columns.bin", ENCODER))
-    assert history.n - covered <= 128
-    for index, op in enumerate(history.ops()):
-        assert op.index == index

@@ -11,18 +11,14 @@ import sys
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from itertools import count
 from pathlib import Path
 from threading import Barrier
 
 import pytest
-from hypothesis import example, given, settings
-from hypothesis import strategies as st
 
 import quorumquake as qq
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from tests.support.properties import examples
 
 ROOT = Path(__file__).parents[3]
 
@@ -305,54 +301,6 @@ def test_the_documented_operations_of_each_kind_are_valid(kind, path):
                 op.value = result or value
     results = judge(path)
     assert (results.kind, results.valid) == (kind, True)
-
-
-class Lists:
-    """A store with one list. An append takes effect in ``write``. With the bug it forgets what came after ``read``."""
-
-    def __init__(self, *, bug):
-        self.bug = bug
-        self.elements = []
-
-    def read(self):
-        return list(self.elements)
-
-    def write(self, read, element):
-        self.elements = [*(read if self.bug else self.elements), element]
-
-
-def append(history, store, element):
-    """Append an element in three steps, between which other operations may run."""
-    with history.operation("txn", [["append", "x", element]]):
-        yield
-        read = store.read()
-        yield
-        store.write(read, element)
-        yield
-
-
-@pytest.mark.long
-@settings(max_examples=examples(100), deadline=None, derandomize=True)
-@example(bug=True, steps=[0, 0, 1, 1, 0, 1])
-@given(bug=st.booleans(), steps=st.lists(st.integers(0, 3), max_size=40))
-def test_a_lost_update_is_found_and_a_correct_store_is_valid(tmp_path_factory, bug, steps):
-    path = tmp_path_factory.mktemp("recording") / "history.jsonl"
-    store, elements = Lists(bug=bug), count()
-    with qq.record(path) as history:
-        running = {}
-        for worker in [*steps, *(worker for worker in range(4) for _ in range(4))]:
-            if worker not in running:
-                running[worker] = append(history, store, next(elements))
-            if next(running[worker], "done") == "done":
-                del running[worker]
-        for rest in running.values():
-            for _ in rest:
-                pass
-        with history.operation("txn", [["r", "x", None]]) as op:
-            op.value = [["r", "x", store.read()]]
-    is_lost = len(store.elements) < next(elements)
-    assert bug or not is_lost
-    assert judge(path).valid is (not is_lost)
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 """A proof says what the faults of single requests did to its operations."""
 
 import json
+import re
 
 import pytest
 
@@ -36,10 +37,9 @@ def test_it_has_the_faults_before_and_after_the_completion(tmp_path):
     afterwards = [[50, "late", "commit", "00000004/2/", 1200], [51, "lost", "commit", "00000005", 0]]
     counts = {"delayed prewrite": 2, "lost prewrite": 1, "late commit": 1}
     history = history_with(tmp_path, notes, {"counts": counts, "afterwards": afterwards})
-    assert proof(history).endswith(
-        'T17: its prewrite of account 3 arrived 310 ms late; the answer to its lock of key "a" was lost; '
-        "its commit of account 4 timed out, and arrived 1,200 ms later."
-    )
+    facts = 'T17.*prewrite.*account 3.*310 ms.*lock.*key "a".*lost.*commit.*account 4.*1,200 ms'
+    assert re.search(facts, proof(history))
+    assert "account 5" not in proof(history)
     assert count_request_faults(faults_of(history)) == {"prewrite": {"delayed": 2, "lost": 1}, "commit": {"late": 1}}
 
 

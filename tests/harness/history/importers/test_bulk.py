@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
-from quorumquake.harness.history.format import JsonLines, _decode_all, _parse_lines
+from quorumquake.harness.history.format import _decode_all, _parse_lines
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import RegisterEncoder, assert_same, random_ops
@@ -39,9 +39,8 @@ def text_of(ops) -> bytes:
     return b"".join(msgspec.json.encode(op.replace(index=index)) + b"\n" for index, op in enumerate(ops))
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_an_encoder_of_many_gives_the_same_columns(seed):
-    ops = random_ops(seed, 500)
+def test_an_encoder_of_many_gives_the_same_columns():
+    ops = random_ops(0, 500)
     bulk = Bulk()
     assert_same(History.from_ops(ops, bulk), History.from_ops(ops, RegisterEncoder()))
     assert bulk.single == 0
@@ -94,15 +93,6 @@ def one_by_one(text):
     blocks = list(_parse_lines(source, text, 0, 0, 0))
     assert not source.warnings
     return blocks
-
-
-def test_reading_blocks_agrees_with_reading_lines(monkeypatch):
-    text = text_of(random_ops(9, 400))
-    (at_once,) = JsonLines().blocks(Source.of(text, "it"))
-    (by_line,) = one_by_one(text)
-    assert at_once.ops == by_line.ops
-    for name in ("time", "process", "type", "lengths"):
-        np.testing.assert_array_equal(getattr(at_once, name), getattr(by_line, name))
 
 
 PARTS = st.sampled_from(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 import quorumquake
@@ -42,6 +42,7 @@ def test_converting_to_edn_and_back_gives_the_same_bytes(tmp_path):
 
 @pytest.mark.long
 @given(json_ops())
+@example([Op(0, 0, 0, "ok", "", ext={"value": None, "": None})])
 @settings(derandomize=True, deadline=None, max_examples=examples(50))
 def test_any_operation_survives_both_conversions(ops):
     with tempfile.TemporaryDirectory() as name:

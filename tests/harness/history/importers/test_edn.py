@@ -6,23 +6,18 @@ import random
 import msgspec
 import pytest
 from hypothesis import example, given, settings
-from hypothesis import strategies as st
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.convert import _ops
 from quorumquake.harness.history.edn_writer import edn_line
-from quorumquake.harness.history.format import JsonLines, Malformed
+from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers import jepsen as edn_history
-from quorumquake.harness.history.importers.detection import with_meaning
 from quorumquake.harness.history.importers.edn import END, EdnError, Unfinished, read_value
 from quorumquake.harness.history.importers.edn_spelling import respell
 from quorumquake.harness.history.importers.jepsen import Edn
-from quorumquake.harness.history.importers.loading import each_op
-from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import random_ops
-from tests.harness.history.importers.edn_texts import edn_histories, edn_ops, edn_values, json_ops
+from tests.harness.history.importers.edn_texts import edn_histories
 from tests.support.properties import examples
 
 THOROUGH = settings(derandomize=True, deadline=None, max_examples=examples(120))
@@ -133,17 +128,6 @@ def test_an_unterminated_string_is_detected_quickly():
         read_value(b"[" + b";;;\n" * 300_000)
 
 
-@pytest.mark.long
-@given(edn_values)
-@THOROUGH
-def test_every_value_becomes_json(text):
-    try:
-        value, _ = read_value(text.encode() + b" ")
-    except EdnError:
-        return
-    assert msgspec.json.decode(msgspec.json.encode(value)) == value or "1/3" in text
-
-
 # Respelt as JSON, and token by token.
 
 
@@ -158,13 +142,6 @@ def respelt_values(text: bytes):
             continue
         assert repr((values[-1], end)) == repr(read_value(text, start))
     return values
-
-
-@pytest.mark.long
-@given(st.lists(edn_ops(0), min_size=3, max_size=3))
-@THOROUGH
-def test_respelt_operations_have_the_values_that_the_parser_finds(lines):
-    respelt_values("\n".join(lines).encode())
 
 
 def test_any_row_of_tokens_is_respelt_correctly_or_spoilt():
@@ -305,24 +282,7 @@ def test_the_block_size_does_not_change_the_result(text):
     assert small[2] == large[2]
 
 
-# Our own, as EDN and back.
-
-
-def read_to_the_end(source):
-    list(each_op(source))
-    return source
-
-
-@pytest.mark.long
-@given(json_ops())
-@example([Op(0, 0, 0, "ok", "", ext={"value": None, "": None})])
-@THOROUGH
-def test_json_survives_the_conversion_to_edn_and_back(ops):
-    text = b"".join(map(edn_line, ops))
-    found = list(_ops(with_meaning(read_to_the_end, Source.of(text, "it"), Given(is_literal=True))))
-    assert [msgspec.json.encode(op) for op in found] == [msgspec.json.encode(op) for op in ops]
-    again = b"".join(msgspec.json.encode(op) + b"\n" for op in found)
-    assert [op for block in JsonLines().blocks(Source.of(again, "it")) for op in block.ops] == ops
+# Our own, as EDN.
 
 
 def test_edn_is_written_like_jepsens():

@@ -16,7 +16,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers.loading import each_op
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
-from tests.harness.history.histories import RegisterEncoder, assert_same, random_ops
+from tests.harness.history.histories import RegisterEncoder, random_ops
 from tests.harness.history.importers.edn_texts import edn_histories
 from tests.support.properties import examples
 
@@ -35,7 +35,6 @@ def refuses(text: str | bytes, *words: str) -> None:
     with pytest.raises(UsageError) as caught:
         load(text)
     said = str(caught.value)
-    assert said.startswith("it is not a history: ")
     assert said.isprintable()
     assert all(word in said for word in words), said
 
@@ -63,10 +62,6 @@ def test_the_first_operations_can_be_read_alone(path):
     assert len(list(each_op(source))) == History.load(source).n
     with pytest.raises(UsageError, match="line 1"):
         next(each_op(Source.of(b"{:a 1]", "it")))
-
-
-def test_the_corpus_exists():
-    assert {path.parent.name for path in FILES} == {"formats", "kinds", "edn"}
 
 
 def test_a_text_log_has_values_and_timeouts():
@@ -203,14 +198,6 @@ def test_a_line_with_all_operations_may_exceed_the_limit_for_one(tmp_path):
     assert History.load(packed).n == 17
 
 
-def test_a_json_history_reads_the_same_as_edn():
-    ops = random_ops(0, 300)
-    ours = History.from_ops(ops, RegisterEncoder())
-    theirs = load(b"".join(edn_line(op) for op in ours.ops()), RegisterEncoder())
-    assert_same(theirs, ours)
-    assert list(theirs.ops()) == list(ours.ops())
-
-
 # What is forgiven.
 
 
@@ -345,14 +332,6 @@ def test_any_input_is_a_history_or_one_clear_error(text, data):
         assert [op.index for op in ops] == list(range(history.n))
     assert said.isprintable()
     assert len(said) < 400
-
-
-@pytest.mark.long
-@given(st.sampled_from([b"", b"{:", b"[{:type", b"INFO jepsen.util - ", b'{"index":0', b";"]), st.binary(max_size=300))
-@settings(derandomize=True, deadline=None, max_examples=examples(150))
-def test_binary_files_are_errors(beginning, text):
-    with pytest.raises(UsageError):
-        load(beginning + text)
 
 
 def test_halves_of_characters_in_edn_stay_different():

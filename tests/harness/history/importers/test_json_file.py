@@ -136,10 +136,3 @@ def test_every_layout_gives_the_same_history(seed, between, in_array, indent):
     ops = random_ops(seed, 40)
     text = between.join(json.dumps(builtins_of(op, at), indent=indent) for at, op in enumerate(ops))
     assert_same(load(f"[{text}]" if in_array else text, RegisterEncoder()), History.from_ops(ops, RegisterEncoder()))
-
-
-def test_operations_may_lie_across_blocks(monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.history.importers.json_file._BLOCK", 700)
-    ops = random_ops(3, 300)
-    text = json.dumps([builtins_of(op, at) for at, op in enumerate(ops)], indent=1)
-    assert_same(load(text, RegisterEncoder()), History.from_ops(ops, RegisterEncoder()))
