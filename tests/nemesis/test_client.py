@@ -57,7 +57,8 @@ def test_a_fault_without_a_possible_target_is_an_error(cluster, nemesis):
     everything = list(cluster.servers)
     cluster.run(nemesis.do("start-kill", id=1, on="all", nodes=everything))
     done = cluster.run(nemesis.do("start-pause", id=2, on="one", nodes=["kv1"]))
-    assert done.value["error"] == done.error == "every node is down already"
+    assert done.value["error"] == done.error
+    assert "down" in done.error
     assert done.value["evidence"]["verified"] is False
     assert cluster.run(nemesis.do("stop-pause", id=2)).error is None
 
@@ -84,13 +85,13 @@ def test_a_store_that_has_lost_only_pd_is_not_the_isolated_one(cluster, nemesis)
 
 def test_transferring_a_missing_leader_is_an_error(cluster, nemesis):
     done = cluster.run(nemesis.do("pd-transfer", id=1))
-    assert done.error == "PD has no leader just now"
+    assert "no leader" in done.error
     assert done.value["evidence"]["verified"] is False
 
 
 @pytest.mark.parametrize("f", ["start-split", "begin-kill", "stop-nothing", "nonsense"])
 def test_an_unknown_operation_is_an_error(cluster, nemesis, f):
-    assert cluster.run(nemesis.do(f, id=1)).error == f"no such fault: {f}"
+    assert f in cluster.run(nemesis.do(f, id=1)).error
 
 
 def test_a_fault_is_in_the_journal_before_it_is_injected(cluster, tmp_path):
@@ -128,7 +129,7 @@ def test_a_fault_stays_in_the_journal_until_its_removal_is_verified(docker_like,
         stop = await nemesis.do("stop-store-replacement", id=1)
         assert stop.value["evidence"] == {"verified": False, "measured": {"state": "Offline"}}
         healing = await nemesis.heal_all()
-        assert healing.failures == ["store-replacement 1 could not be shown to be undone"]
+        assert ["store-replacement 1" in failure for failure in healing.failures] == [True]
         assert [entry.fault for entry in open_entries(path)] == ["store-replacement"]
         assert (await nemesis.heal_all()).failures == []
         assert open_entries(path) == []

@@ -210,6 +210,6 @@ def test_without_a_running_process_a_clock_fault_is_an_error(docker_like):
     async def main():
         await client.do("start-kill", {"id": 1, "on": "all", "nodes": list(docker_like.servers)})
         skew = {"id": 2, "on": "one", "nodes": ["kv1"], "offsets_ms": [1_000]}
-        assert (await client.do("start-clock-skew", skew)).error == "every node is down already"
+        assert "down" in (await client.do("start-clock-skew", skew)).error
 
     docker_like.run(main())

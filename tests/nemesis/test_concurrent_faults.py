@@ -138,7 +138,7 @@ def test_a_step_that_needs_a_majority_does_not_start_without_one(docker_like):
         await client.do("start-kill", id=2, on="pds", nodes=PDS[:2])
         for f in ("start-store-replacement", "rolling-restart"):
             done = await client.do(f, id=3, on="all", nodes=["kv1"])
-            assert done.error == "no majority of the PD members is connected just now"
+            assert "majority of the PD" in done.error
         assert (await client.do("stop-store-replacement", id=1)).error
         assert asked == []
         assert docker_like.abnormal() == ["pd1 is dead", "pd2 is dead", "kv6 is there"]

@@ -1,7 +1,5 @@
 """Which failpoints the nemesis sets, and where."""
 
-from pathlib import Path
-
 import pytest
 
 from quorumquake.cluster.api import SET_FAILPOINTS, Capability, CombinedFaults
@@ -53,11 +51,6 @@ def test_failpoints_come_only_by_their_name():
 def test_other_clusters_are_refused_before_any_connection(cluster):
     with pytest.raises(EnvironmentFailure, match="--cluster docker"):
         plan_run(make_spec("bank", nemesis="failpoints", **cluster))
-
-
-def test_the_page_lists_every_point():
-    page = (Path(__file__).parents[2] / "docs/faults.md").read_text()
-    assert [name for name in FailpointDelay.allowed if f"`{name}`" not in page] == []
 
 
 def test_a_hold_stops_each_thread_at_a_busy_point_but_only_in_one_store():

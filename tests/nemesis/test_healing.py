@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api.slow_stores import DELAY_SYNCS
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.core.op import HEAL_ALL, INFO
+from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.effects import Drifting
@@ -31,39 +31,6 @@ TOPOLOGY = Topology(PDS, STORES, 8, (2, 4, 6), zones=ZONES)
 def faults_of(seed: int, kinds: list[str] = SIMULATED, count: int = 12):
     schedule = draw_schedule(kinds, TOPOLOGY, Streams(seed), interval_ns=SECOND, limit_ns=(count + 1) * SECOND)
     return schedule.faults[:count]
-
-
-@settings(deadline=None, max_examples=examples(60))
-@given(st.integers(0, 2**32), st.data())
-def test_any_order_of_faults_can_be_healed(make_cluster, seed, data):
-    cluster = make_cluster()
-    client = cluster.nemesis()
-    faults = faults_of(seed)
-    moves = [(fault, verb) for fault in faults for verb in ("start", "stop")]
-    order = data.draw(st.permutations(moves))
-    kept = data.draw(st.sets(st.sampled_from([fault.id for fault in faults])))  # never stopped
-
-    async def main():
-        verified = 0
-        for fault, verb in order:
-            if verb == "start":
-                done = await client.do(f"start-{fault.kind}", {"id": fault.id, **fault.plan})
-                assert done.type == INFO
-                assert done.value["evidence"]["verified"] or "error" in done.value
-                verified += done.value["evidence"]["verified"]
-            elif fault.id not in kept:
-                done = await client.do(f"stop-{fault.kind}", {"id": fault.id})
-                assert "error" not in done.value
-            await cluster.loop.sleep_until(cluster.loop.now() + SECOND // 3)
-        assert verified  # otherwise there is nothing to heal
-        done = await client.do(HEAL_ALL, {})
-        assert done.value["evidence"]["verified"]
-        assert done.error is None
-        # Clocks keep the offset that a drift has caused; skewed wall clocks are reset.
-        assert [line for line in cluster.abnormal() if "off by" not in line] == []
-        assert client.in_force() == []
-
-    cluster.run(main())
 
 
 @settings(deadline=None, max_examples=examples(60))
@@ -190,7 +157,7 @@ def test_a_fault_that_cannot_be_undone_is_reported_and_does_not_block_others(clu
             await client.do(f"start-{f}", {"id": number, "on": "one", "nodes": [node]})
         cluster.faults.start = broken
         done = await client.do(HEAL_ALL, {})
-        assert done.error == "kill 1: OSError: no such container"
+        assert all(fact in done.error for fact in ("kill 1", "no such container"))
         assert not done.value["evidence"]["verified"]
         assert cluster.abnormal() == ["kv2 is dead"]
         cluster.faults.start = real

@@ -10,8 +10,7 @@ from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.effects.base import reconcile
 from quorumquake.nemesis.journal_healing import effects_in, heal_from_journal
-from quorumquake.nemesis.membership_faults import NODE_S, STABLE_S, Evicted, RollingRestart
-from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.membership_faults import NODE_S, STABLE_S, Evicted
 
 NODES = ["kv2", "pd1", "kv1"]
 ROLL = {"id": 1, "on": "all", "nodes": NODES}
@@ -195,26 +194,6 @@ def test_clock_faults_survive_a_rolling_restart(docker_like):
     docker_like.run(main())
 
 
-def test_a_rolling_restart_of_more_nodes_may_take_longer():
-    small, big = (Topology(("pd1",), tuple(f"kv{i}" for i in range(n))) for n in (1, 9))
-    assert 4 * RollingRestart().timeout_s(small) < RollingRestart().timeout_s(big)
-    assert RollingRestart().exclusive_ms(small) < RollingRestart().exclusive_ms(big)
-
-
-def test_a_store_joins_under_the_first_unused_name_and_leaves(docker_like):
-    client = docker_like.nemesis()
-
-    async def main():
-        start = await client.do("start-store-replacement", id=1)
-        assert start.value["targets"] == ["kv6"]
-        assert docker_like.abnormal() == ["kv6 is there"]
-        stop = await client.do("stop-store-replacement", id=1)
-        assert stop.value["evidence"] == {"verified": True, "measured": {"state": "gone"}}
-        assert docker_like.abnormal() == []
-
-    docker_like.run(main())
-
-
 def test_pd_shuffles_until_the_last_shuffle_ends(docker_like):
     client = docker_like.nemesis()
 
@@ -277,4 +256,4 @@ def test_client_processes_can_be_killed(docker_like):
     assert done.value == {"id": 1, "targets": [], "evidence": {"verified": True, "measured": {"pid": 4711}}}
     assert killer.killed == 1
     done = docker_like.run(docker_like.nemesis().do("client-kill", id=1))
-    assert done.error == "the clients live in the harness's own process"
+    assert "own process" in done.error

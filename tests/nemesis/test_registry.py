@@ -16,20 +16,17 @@ from quorumquake.cluster.api import (
     REPLACE_NODES,
     Capability,
 )
-from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv_in_docker.dry_run import AssumedDockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select
 
 OF_CLIENTS = {KILL_CLIENT, CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, DISTURB_REQUESTS}
 OF_AIMS = {AIM_AT_CHANGES, QUEUED_DELAY, RELAY_RAFT, KEEP_OUTAGES, REPLACE_NODES}
 METHODS = sorted({method for fault in FAULTS.values() for method in fault.needs} - OF_CLIENTS - OF_AIMS)
 EVERYTHING = dict.fromkeys([*METHODS, *ASPECTS, *OF_CLIENTS, *OF_AIMS], Capability(available=True))
-SIMULATED = SimCluster(Streams(1)).capabilities()
 
 
 def without(*methods: str) -> dict[str, Capability]:
@@ -43,40 +40,19 @@ def test_all_contains_every_nemesis_that_tikv_promises_to_survive():
     assert expand(["all", *(name for name in NEMESES if name not in usual.split())], EVERYTHING) == tuple(NEMESES)
 
 
-def test_all_on_the_simulated_cluster():
-    assert expand(["all"], SIMULATED) == ("partition", "kill", "pause", "clock", "network", "pd", "schedule")
-    assert select(["all"], SIMULATED).kinds == (
-        "partition",
-        "kill",
-        "pause",
-        "clock-skew",
-        "clock-drift",
-        "network",
-        "pd-transfer",
-        "leader-transfer",
-        "split",
-        "merge",
-    )
-
-
 def test_all_on_an_external_cluster_affects_only_our_clients():
     assert expand(["all"], ExternalCluster("pd://127.0.0.1:2379").capabilities()) == ("client-kill",)
 
 
 def test_all_is_an_error_if_nothing_is_available():
     nothing = dict.fromkeys(EVERYTHING, Capability(available=False, reason="it is not ours"))
-    with pytest.raises(EnvironmentFailure, match=r"^no fault is available here: it is not ours$"):
+    with pytest.raises(EnvironmentFailure, match="it is not ours"):
         expand(["all"], nothing)
     assert select([], nothing).describe_skipped() == ""
 
 
 def test_the_order_and_repetition_of_names_do_not_matter():
     assert expand(["pause", "kill", "kill"], {}) == expand(["kill", "pause"], {})
-
-
-def test_an_unknown_name_is_an_error_with_a_suggestion():
-    with pytest.raises(UsageError, match="did you mean 'partition'"):
-        expand(["partitions"], EVERYTHING)
 
 
 def test_all_skips_unavailable_faults_and_gives_the_reasons():

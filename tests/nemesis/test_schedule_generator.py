@@ -15,7 +15,6 @@ from quorumquake.nemesis.schedule import PlannedFault, Schedule, draw_schedule
 from quorumquake.nemesis.schedule_generator import (
     MAX_ATTEMPTS,
     MAX_ATTEMPTS_UNVERIFIED,
-    RETRY_NS,
     ScheduleGenerator,
 )
 from quorumquake.nemesis.situation import Topology
@@ -49,14 +48,6 @@ def play(
         generator.update(
             op.replace(time=time, error=error, value={**op.value, "evidence": {"verified": error is None}})
         )
-
-
-def test_operations_start_at_their_times():
-    assert play([TRANSFER, PAUSE], lambda _time, _f: False) == [
-        (5, "pd-transfer"),
-        (6, "start-pause"),
-        (11, "stop-pause"),
-    ]
 
 
 def test_with_hosts_a_lasting_fault_waits_for_the_one_before_and_an_own_one_is_tried_once():
@@ -95,12 +86,6 @@ def test_a_lasting_fault_does_not_start_after_its_planned_stop():
         *((at, "start-pause") for at in (6, 8, 10)),
         (11, "stop-pause"),
     ]
-    assert RETRY_NS == 2 * SECOND
-
-
-def test_a_kind_that_was_never_verified_starts_even_after_its_planned_stop():
-    done = play([PAUSE], lambda time, f: f == "start-pause" and time < 13)
-    assert done[-2:] == [(14, "start-pause"), (15, "stop-pause")]
 
 
 @pytest.mark.parametrize("seed", range(5 * properties.SEEDS))

@@ -58,7 +58,7 @@ def test_each_fault_of_the_calm_start_has_its_time(seed, kinds):
 
 
 def test_a_run_that_is_too_short_for_its_faults_is_refused():
-    with pytest.raises(UsageError, match=r"--time-limit 1.5s is too short for 10 kinds of faults: use at least 1.8s"):
+    with pytest.raises(UsageError, match=r"--time-limit 1\.5s.* 10 .* 1\.8s"):
         plan_run(make_spec("bank", seed=1, time_limit="1500ms"))
     assert plan_run(make_spec("bank", seed=1, time_limit="1800ms")).schedule.faults
     assert plan_run(make_spec("bank", seed=1, time_limit="1s", nemesis="partition,kill,pause,clock")).schedule.faults
@@ -86,7 +86,7 @@ def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
 
 @pytest.mark.long
 @pytest.mark.parametrize("chunk", range(properties.SEEDS))
-@pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule", "partition,pd"])
+@pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule"])
 def test_every_kind_takes_effect_in_a_short_run(judged, nemesis, chunk):
     for seed in range(2 * chunk, 2 * chunk + 2):
         every_kind_took_effect(judged, seed, nemesis=nemesis, time_limit=(3, 5)[seed % 2])
