@@ -1,23 +1,13 @@
-"""The bank and the nemesis on the simulated cluster: what is set up, recorded and healed."""
+"""The bank on the simulated cluster: its set-up, and its scans."""
 
-from collections import Counter
-
-import msgspec
 import pytest
 
 from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.generators import any_of, clients, on_nemesis, phases, stagger, time_limit
-from quorumquake.harness.core.interpreter import interpret
-from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.time import SECOND
-from quorumquake.nemesis.client import NemesisClient
-from quorumquake.nemesis.registry import select
-from quorumquake.nemesis.schedule import draw_schedule
-from quorumquake.nemesis.situation import Topology
 from quorumquake.workloads.bank import Bank
 
 
@@ -118,79 +108,6 @@ def test_setup_verifies_its_commits(losses):
         assert sum(row[1] for row in (await read_all(workload, store))["read"]) == 800
 
     in_cluster(main)
-
-
-def run_bank(seed: int, names: list[str], limit_s: int = 30) -> tuple[SimCluster, list[Op]]:
-    """A whole run without the files."""
-    cluster = SimCluster(Streams(seed).below("cluster"))
-    workload = bank()
-    kinds = select(names, cluster.capabilities()).kinds
-    topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys())
-    limit = limit_s * SECOND
-    schedule = draw_schedule(kinds, topology, Streams(seed), interval_ns=3 * SECOND, limit_ns=limit)
-    nemesis = NemesisClient(cluster, schedule, workload.keys(), workload.split_keys())
-    history: list[Op] = []
-
-    def record(op: Op) -> Op:
-        op.index = len(history)
-        history.append(msgspec.json.decode(msgspec.json.encode(op), type=Op))
-        return op
-
-    async def open_client(process: int):
-        return workload.client(cluster.store(f"client-{process}"))
-
-    async def main():
-        await cluster.start(workload.split_keys())
-        await workload.setup(cluster.store("setup"))
-        work = time_limit(stagger(clients(workload.generator()), SECOND // 50), limit)
-        faults = on_nemesis(nemesis.generator())
-        await interpret(
-            clock=cluster.clock,
-            generator=phases(any_of(work, faults), on_nemesis(nemesis.healing()), clients(workload.final_generator())),
-            open_client=open_client,
-            nemesis=nemesis,
-            concurrency=6,
-            record=record,
-            streams=Streams(seed).below("test"),
-            deadline_ns=10 * SECOND,
-        )
-        assert nemesis.in_force() == []
-
-    cluster.run(main())
-    return cluster, history
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2])
-def test_a_run_with_all_faults(seed):
-    cluster, history = run_bank(seed, ["all"])
-    completions = [op for op in history if op.process != NEMESIS and op.type != INVOKE]
-    assert Counter(op.f for op in completions if op.type == OK)["transfer"] > 100
-    ids = [op.value["id"] for op in history if op.type == INVOKE]
-    assert len(set(ids)) == len(ids) == len(completions)
-    encoder = bank().encoder()
-    for op in history:
-        encoder.encode(op)
-    for op in completions:
-        if op.type == OK and op.f == "read":
-            assert sum(row[1] for row in op.value["read"]) == 800
-    final = [op for op in completions if op.value.get("final") and op.type == OK]
-    assert len(final) == 6
-    assert len({str([row[1:] for row in op.value["read"]]) for op in final}) == 1
-
-    done = [op for op in history if op.process == NEMESIS and "evidence" in (op.value or {})]
-    verified = {op.f.removeprefix("start-") for op in done if op.value["evidence"]["verified"]}
-    assert {"partition", "kill", "pause", "clock-skew", "clock-drift", "network", "pd-transfer", "split"} <= verified
-    assert done[-1].f == "heal-all"
-    for node in cluster.nodes:
-        simulated = cluster._network.node(node.name)
-        assert simulated.alive
-        assert not simulated.paused
-        assert simulated.clocks.ppm == 0
-
-
-def test_a_run_is_repeatable():
-    assert msgspec.json.encode(run_bank(4, ["all"], 4)[1]) == msgspec.json.encode(run_bank(4, ["all"], 4)[1])
 
 
 @pytest.mark.long

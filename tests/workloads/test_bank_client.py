@@ -51,9 +51,6 @@ class Store:
         await self.call("current_timestamp")
         return self.tick()
 
-    async def close(self) -> None:
-        self.log.append("close")
-
 
 class Txn:
     committed_by = None
@@ -277,11 +274,6 @@ def test_a_transfer_needs_both_accounts(store, client):
     del store.versions[LAYOUT.keys[2]]
     done = run(client.invoke(transfer()))
     assert (done.type, done.error, done.value["read"]) == (FAIL, "missing-account", READ[:1])
-
-
-def test_close_closes_the_store(store, client):
-    run(client.close())
-    assert store.log == ["close"]
 
 
 def test_a_reverse_scan_continues_past_the_keys_of_later_epochs():

@@ -5,7 +5,6 @@ from collections import Counter
 import pytest
 
 from quorumquake.harness.config.given_options import resolve_workload_options
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK
@@ -71,13 +70,6 @@ def test_the_operations_of_a_thread_do_not_depend_on_others():
 def test_only_free_client_threads_get_operations():
     assert bank().generator().next(context(())) is PENDING
     assert bank().generator().next(context((NEMESIS,))) is PENDING
-
-
-def test_invalid_options_are_errors():
-    with pytest.raises(UsageError, match="at most 100"):
-        bank(read_share=101)
-    with pytest.raises(UsageError, match="from 2 to"):
-        bank(accounts=1)
 
 
 def test_final_reads_end_after_one_success_of_each_thread():

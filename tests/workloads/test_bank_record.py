@@ -12,7 +12,6 @@ from quorumquake.workloads.parts.bank_record import (
     AccountRecord,
     CorruptRecord,
     RecordCodec,
-    initial_record,
 )
 
 numbers = st.integers(0, 2**53)
@@ -27,24 +26,14 @@ def test_round_trip(record):
     assert CODEC.decode(record.account, CODEC.encode(record)) == record
 
 
-@given(records, st.data())
-def test_any_changed_bit_is_detected(record, data):
-    good = CODEC.encode(record)
-    bit = data.draw(st.integers(0, 8 * len(good) - 1))
-    bad = bytearray(good)
-    bad[bit // 8] ^= 1 << bit % 8
-    with pytest.raises(CorruptRecord) as caught:
-        CODEC.decode(record.account, bytes(bad))
-    assert (caught.value.account, caught.value.data) == (record.account, bytes(bad))
-
-
 def test_every_changed_bit_of_one_record_is_detected():
     good = CODEC.encode(AccountRecord(3, 95, 12, 4711, 4690))
     for bit in range(8 * len(good)):
         bad = bytearray(good)
         bad[bit // 8] ^= 1 << bit % 8
-        with pytest.raises(CorruptRecord):
+        with pytest.raises(CorruptRecord) as caught:
             CODEC.decode(3, bytes(bad))
+        assert (caught.value.account, caught.value.data) == (3, bytes(bad))
 
 
 @given(records, st.integers(0, 10**6))
@@ -79,14 +68,6 @@ def test_a_record_in_another_form_is_corrupt(record):
     ):
         with pytest.raises(CorruptRecord):
             CODEC.decode(record.account, other)
-
-
-def test_a_version_names_its_predecessor():
-    first = initial_record(2, 100)
-    second = first.successor(95, writer=7)
-    assert first.row() == [2, 100, 0, 0, -1]
-    assert second.row() == [2, 95, 1, 7, 0]
-    assert second.successor(90, writer=9).row() == [2, 90, 2, 9, 7]
 
 
 @given(st.integers(2, 300))

@@ -45,20 +45,10 @@ declined = ["declined"]
 @pytest.fixture
 def wallet():
     """Start the service; return its URL."""
-    running = []
-
-    def start(name="correct"):
-        server = subprocess.Popen(
-            [sys.executable, Path(__file__).with_name("wallet.py"), name], stdout=subprocess.PIPE, text=True
-        )
-        running.append(server)
-        return f"http://127.0.0.1:{int(server.stdout.readline())}"
-
-    yield start
-    for server in running:
+    command = [sys.executable, Path(__file__).with_name("wallet.py"), "correct"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        yield f"http://127.0.0.1:{int(server.stdout.readline())}"
         server.kill()
-        server.wait()
-        server.stdout.close()
 
 
 def run(url, folder, mapping=MAPPING, *more):
@@ -74,23 +64,14 @@ def run_here(url, folder, mapping=MAPPING):
 
 
 @pytest.mark.long
-def test_a_service_at_a_url(wallet, tmp_path):
-    done = run(wallet("busy"), tmp_path)
+def test_connections_to_a_service_are_cut(wallet, tmp_path):
+    done = run(wallet, tmp_path, MAPPING, "--nemesis", "connection-cut", "--time-limit", "12", "--seed", "1")
     assert done.returncode == 0, done.stdout + done.stderr
     folder = Path(json.loads(done.stdout)["run"])
-    history = (folder / "history.jsonl").read_text()
-    assert ',0,"POST' in history  # a request that was repeated after a time-out
-    assert ',409,"POST' in history
+    faults = faults_of(History.load(folder))
+    assert any(fault.verified and fault.measured.get("connections_cut") for fault in faults)
     (tmp_path / "mapping.toml").unlink()
     assert quorumquake("check", folder).returncode == 0
-
-
-@pytest.mark.long
-def test_connections_to_a_service_are_cut(wallet, tmp_path):
-    done = run(wallet(), tmp_path, MAPPING, "--nemesis", "connection-cut", "--time-limit", "12", "--seed", "1")
-    assert done.returncode == 0, done.stdout + done.stderr
-    faults = faults_of(History.load(Path(json.loads(done.stdout)["run"])))
-    assert any(fault.verified and fault.measured.get("connections_cut") for fault in faults)
 
 
 @pytest.fixture

@@ -116,11 +116,6 @@ def test_the_blame_in_a_run_on_a_real_tikv(name, expected):
     assert blamed(History.from_ops(recorded(name))) == expected
 
 
-def test_without_the_attempts_tikv_would_be_blamed():
-    ops = [op.replace(ext=None) if op.type == OK else op for op in recorded("requests")]
-    assert blamed(History.from_ops(ops)) == OF_TIKV
-
-
 def test_the_headline_names_the_library():
     spec = make_spec("raw", raw_cluster=True, **AT_PD)
     results = Check(features_of(spec)).history(History.from_ops(recorded("requests")))

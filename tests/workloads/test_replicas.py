@@ -123,10 +123,7 @@ def judge(*answers):
     writer = Writer()
     for replica, (value, stores) in enumerate(answers):
         writer.do(0, "compare", None, {"replica": replica, "ts": 7, "data": [[0, value]], "stores": stores})
-    verdict = Invariant("replicas", find_differing_replicas).check(
-        History.from_ops(writer.ops, PlainEncoder()), CheckContext()
-    )
-    return verdict.valid, verdict.note
+    return decide(writer)
 
 
 def test_each_key_must_come_from_three_stores():

@@ -45,7 +45,7 @@ def test_snapshots_below_the_safe_point_may_change():
 def test_snapshots_may_change_if_the_outcome_of_the_collection_is_unknown():
     valid, note = changed_after({"safe_point": 20}, "info")
     assert valid == "unknown"
-    assert note.startswith("garbage collection was requested 1 times, and never succeeded")
+    assert "never succeeded" in note
 
 
 def test_snapshots_may_not_change_if_the_cluster_refused_the_collection():

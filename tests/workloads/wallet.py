@@ -21,10 +21,6 @@ def wallet(*, is_busy=False):
     app, answers, running, numbers = FastAPI(), {}, set(), itertools.count(1)
     balances = accounts(app)
 
-    @app.get("/text")
-    async def text():
-        return "no balances"
-
     @app.post("/move/{source}/{target}/{amount}")
     async def move(source: str, target: str, amount: int, key: Annotated[str, Header()]):
         if key in running:
