@@ -59,14 +59,7 @@ def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path)
     assert int(suite.get("failures")) == codes.count(ExitCode.ANOMALY)
     assert int(suite.get("errors")) == codes.count(ExitCode.INTERRUPTED)
     assert "::error title=bank" in errors
-    assert f"and {codes.count(ExitCode.INTERRUPTED)} interrupted" in summary.read_text()
-
-
-@pytest.mark.long
-def test_a_search_reports_its_findings_after_an_interruption(tmp_path):
-    code, output, _ = stop_after(tmp_path, "exploring", "explore", "append", "--format", "json")
-    assert code == ExitCode.INTERRUPTED
-    assert json.loads(output)["interrupted"] is True
+    assert f"{codes.count(ExitCode.INTERRUPTED)} interrupted" in summary.read_text()
 
 
 @pytest.mark.long

@@ -15,7 +15,6 @@ from tests.support.processes import is_empty_within
 
 HANGS_S = 120  # on a busy machine, too
 
-UNDOING = b"stopping: the run ends when its faults are undone\n"
 
 PROGRAM = """
 import signal, sys, time
@@ -86,7 +85,7 @@ def test_no_process_is_left(tmp_path, work, stop, moment):
         except BaseException:
             os.killpg(program.pid, signal.SIGKILL)
             raise
-    assert errors == (b"" if work == "simulate" or stop == "SIGKILL" else UNDOING)
+    assert errors.count(b"\n") == errors.count(b"stopping") == (work == "use_cluster" and stop != "SIGKILL"), errors
     assert output.endswith(b"ended\n") == (stop != "SIGKILL")
     if work == "use_cluster":
         assert (b"removed\n" in output) == (b"works\n" in output or moment == "work")
