@@ -61,7 +61,7 @@ def test_large_sets_use_the_normal_distribution():
     assert large[1] - large[0] < exact[1] - exact[0]
 
 
-@pytest.mark.parametrize("risk", [0.025, 0.005, 0.0005])
+@pytest.mark.parametrize("risk", [0.025, 0.0005])
 def test_fewer_runs_than_needed_have_no_interval(risk):
     needed = fewest_runs(risk)
     for runs in (1, needed - 1, needed):

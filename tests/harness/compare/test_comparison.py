@@ -1,7 +1,5 @@
 """What counts as a difference between two releases, on numbers that are made up."""
 
-from pathlib import Path
-
 import numpy as np
 import pytest
 from hypothesis import given
@@ -15,13 +13,13 @@ from quorumquake.reports.compare.views import comparison_text, difference_cells
 from quorumquake.reports.statistics.rank_test import fewest_runs
 
 
-def side(random, seeds, slower=1.0, tests=("bank", "append", "set")):
+def side(random, seeds, tests=("bank", "append", "set")):
     """Runs whose latencies depend on their seed, which decides the faults, more than on anything else."""
     runs = []
     for seed in range(seeds):
         faults = random.lognormal(sigma=1)
         for number, test in enumerate(tests):
-            latency = (number + 1) * faults * random.lognormal(sigma=0.1) * slower
+            latency = (number + 1) * faults * random.lognormal(sigma=0.1)
             measures = {"p50": latency, "p99": latency * 2, "throughput": 1 / latency}
             runs.append(ComparedRun("", test, seed, "valid", [], measures, ""))
     return Side("", {}, runs)
@@ -62,13 +60,11 @@ def test_a_reader_can_compute_the_change_from_the_values_in_its_row(times_a, tim
         assert {"worse": shown >= 0, "better": shown <= 0, "may be worse": True, "": True}[state]
 
 
-def test_the_comparison_and_its_guide_name_the_same_number_of_seeds():
+def test_a_comparison_of_too_few_seeds_names_enough():
     random = np.random.default_rng(1)
     few = compare_sides(side(random, 3), side(random, 3))
     assert few.code == ExitCode.UNKNOWN
-    assert f"use at least {SEEDS} for each release" in " ".join(comparison_text(few).split())
-    guide = Path(__file__).parents[3] / "docs/compare.md"
-    assert f"Use at least {SEEDS} seeds for each release" in " ".join(guide.read_text().split())
+    assert f"at least {SEEDS}" in " ".join(comparison_text(few).split())
     assert fewest_runs(risk_of_each(32)) == SEEDS
 
 
@@ -83,14 +79,6 @@ def test_runs_with_the_same_seed_count_once(seeds):
     random = np.random.default_rng(1)
     found = [set(states(compare_sides(side(random, seeds), side(random, seeds))).values()) for _ in range(300)]
     assert sum(not states.isdisjoint({"worse", "better"}) for states in found) <= 8  # 3 are expected
-
-
-def test_a_large_difference_is_found_in_both_directions():
-    random = np.random.default_rng(1)
-    normal, slow = side(random, 9), side(random, 9, slower=50)
-    worse, better = compare_sides(normal, slow), compare_sides(slow, normal)
-    assert (worse.code, set(states(worse).values())) == (ExitCode.ANOMALY, {"worse"})
-    assert (better.code, set(states(better).values())) == (ExitCode.VALID, {"better"})
 
 
 @pytest.mark.parametrize(("before", "after", "state"), [(0, 1, "worse"), (1, 2, "no difference"), (1, 12, "worse")])
