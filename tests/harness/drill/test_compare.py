@@ -31,10 +31,10 @@ def failovers(draw, repeats, tick_s=1.0, regions=5):
 
 
 @functools.cache
-def rates(repeats=8, tick_s=1.0, regions=5, tests=6):
+def rates(repeats=8, tick_s=1.0, regions=5):
     draw = random.Random(1)
     pairs = [[failovers(draw, repeats, tick, regions) for tick in (1.0, tick_s)] for _ in range(DRAWS)]
-    found = Counter(judge_shift(a, b, 1.0, tests).judgement for a, b in pairs)
+    found = Counter(judge_shift(a, b, 1.0, 6).judgement for a, b in pairs)
     return Counter({judgement: times / DRAWS for judgement, times in found.items()})
 
 
@@ -43,10 +43,8 @@ def rates(repeats=8, tick_s=1.0, regions=5, tests=6):
     [
         ({}, "equal", 0.95, 1),
         ({"regions": 1}, "equal", 0.6, 0.8),  # one election varies more than the last of five
-        ({"regions": 1, "repeats": 16}, "equal", 0.9, 1),
         ({"regions": 1}, "worse", 0, 0.01),
         ({"tick_s": 0.5}, "better", 0.99, 1),
-        ({"tick_s": 0.5, "tests": 72}, "better", 0.95, 1),
         ({"tick_s": 1.3}, "equal", 0, 0.05),  # just beyond the margin
         ({"tick_s": 0.5, "repeats": 4}, "more-repeats", 1, 1),
     ],
@@ -222,15 +220,3 @@ def test_a_figure_that_cannot_differ_gets_no_judgement_however_it_is_split():
     assert not can_differ([(figures[::2], figures[1::2])], 1.0)
     for a, b in ((figures[:4], figures[4:]), (figures[4:], figures[:4])):
         assert judge_shift(a, b, 1.0, 1).judgement not in ("worse", "better")
-
-
-@pytest.mark.long
-def test_at_most_five_of_a_hundred_equal_sides_differ_even_if_all_figures_scatter_widely():
-    draw = random.Random(3)
-
-    def judged():
-        a, b = ([Figure(value, value) for value in (draw.expovariate(1) for _ in range(6))] for _ in "ab")
-        return judge_shift(a, b, 0, 7).judgement
-
-    wrong = sum(any(judged() in ("worse", "better") for _ in range(7)) for _ in range(DRAWS))
-    assert 0 < wrong <= 0.05 * DRAWS

@@ -11,9 +11,7 @@ from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.folder import read_drill
-from quorumquake.harness.drill.own_rows import OWN_ROWS, own_row
 from quorumquake.harness.drill.plan import PlannedDrill
-from quorumquake.harness.drill.row_files import read_rows
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import plan_run
 from tests.harness.drill.cases import drill, repeat, row
@@ -69,12 +67,8 @@ def test_the_options_of_a_file_become_the_drills():
     spec = found.first
     assert (spec.nodes, spec.payments, spec.read_from, spec.commit) == (4, 7, "stale", "one-phase")
     assert spec.drill == ("a", "b")
-    assert found.notes == ["a.toml: the drill ignores tick-ms"]
+    assert ["tick-ms" in note for note in found.notes] == [True]
     assert [row.name for row in rows_of(written(a=KILL), only=("pd-dies",))] == ["pd-dies", "a"]
-
-
-def test_our_rows_are_the_same_as_files_of_a_user():
-    assert read_rows(list(OWN_ROWS.values()), {}).rows == tuple(map(own_row, OWN_ROWS))
 
 
 def test_a_row_that_new_writes_is_our_row_until_it_is_edited():

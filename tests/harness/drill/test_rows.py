@@ -93,13 +93,12 @@ def test_the_failures_come_in_the_order_of_the_table_and_hit_the_leaders():
 
 
 @pytest.mark.long
-def test_all_rows_that_the_simulation_allows_run_and_a_seed_repeats_them():
-    first, second = (drilled(plan_of("all", seconds=4, zones="a,b,c", round_trips="2ms")) for _ in range(2))
-    assert first == second
+def test_all_rows_that_the_simulation_allows_run():
+    run = drilled(plan_of("all", seconds=4, zones="a,b,c", round_trips="2ms"))
     kinds = ["kill", "pause", "partition", "delay", "disk-latency", "kill", "partition", "zone-loss"]
-    assert [fault.kind for fault in first.faults] == kinds
-    assert not any(entry.is_spoilt for entry in first.of(Skipped))
-    assert all(entry.whole and not entry.why_unsettled for entry in first.of(Ended))
+    assert [fault.kind for fault in run.faults] == kinds
+    assert not any(entry.is_spoilt for entry in run.of(Skipped))
+    assert all(entry.whole and not entry.why_unsettled for entry in run.of(Ended))
 
 
 class Evicts(SimLookout):

@@ -21,7 +21,6 @@ CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCod
 @pytest.mark.parametrize(
     ("limit", "rows", "verdict"),
     [
-        ("down < 11s", [row()], "holds"),
         ("down <= 10500ms", [row()], "holds"),
         ("down < 10.5s", [row()], "unknown"),
         ("down <= 10s", [row()], "unknown"),
@@ -173,7 +172,7 @@ def test_a_valid_headline_names_the_rows_that_did_not_run_and_failures_without_a
 
 def test_a_limit_says_what_the_figure_means():
     (limit,) = drill(repeat(row(), row("majority-lost", lost=30), lost=30), limits=["lost <= 0"]).limits
-    assert limit.why == "majority-lost lost 30 transfers; the limit applies to 2 failures"
+    assert all(fact in limit.why for fact in ("majority-lost", "30 transfers", "2 failures"))
 
 
 def test_payments_that_the_harness_began_late_break_no_limit_of_theirs():

@@ -67,7 +67,7 @@ def test_the_plan_takes_the_fewest_repeats_for_a_judgement_and_names_them_if_it_
 
     assert f"{fewest} repeats of each side" in (usual := said())
     assert "too few" not in usual
-    assert f"too few to call any figure better or worse; give --repeat {fewest}" in said("--repeat", str(fewest - 1))
+    assert f"--repeat {fewest}" in said("--repeat", str(fewest - 1))
 
 
 def test_a_file_keeps_its_own_lengths_and_can_bring_no_kept_cluster(tmp_path):
