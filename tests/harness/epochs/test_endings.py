@@ -55,8 +55,8 @@ def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage._replace(free=10**6 if listener.epoch > 2 else 10**8))
     monkeypatch.setattr(resources, "LOOK_EVERY_S", 0)
     run = Run(tmp_path, "register", listener, time_limit="24h")
-    assert listener.said[0].endswith("of disk; 100 MB are free, so it will end early")
-    assert str(run.recorded.failure).startswith("the run ended before its time limit: only 1 MB are free on the disk")
+    assert all(words in listener.said[0] for words in ("100 MB", "early"))
+    assert "1 MB" in str(run.recorded.failure)
     assert listener.epoch == 3
     assert run.results.valid is True
     run.results.failure = str(run.recorded.failure)

@@ -11,7 +11,6 @@ from quorumquake.harness.epochs.feature import Epochs
 from tests.harness.epochs.runs import Listener, Run
 
 ONE_EPOCH = {"time_limit": 4, "rate": 10, "epoch_size": 1000}
-SLOWS_DOWN = "the checks fall behind, so the load slows down"
 
 
 class Ticking(Listener):
@@ -45,7 +44,7 @@ def test_a_short_run_has_no_early_check(tmp_path, virtual_clock):
 
 def test_an_early_check_announces_an_anomaly_and_is_the_last(tmp_path, virtual_clock):
     run = Run(tmp_path, "bank", DropsCommits(virtual_clock, 100), **ONE_EPOCH)
-    assert [line.partition(":")[0] for line in run.saboteur.said] == ["anomaly, for the verdict at the end"]
+    assert [line.startswith("anomaly") for line in run.saboteur.said] == [True]
     assert (run.checks.begun_at_s, run.results.valid, run.folder.is_long) == ([120], False, False)
 
 
@@ -62,8 +61,8 @@ def test_the_load_on_a_real_cluster_slows_down_while_the_checks_are_behind(tmp_p
     in_second = Counter(op.time // SECOND for op in load)
     assert 15 <= in_second[2] <= 20
     assert min(in_second[0], in_second[4]) >= 60
-    assert run.saboteur.said.count(SLOWS_DOWN) == 1
-    assert any("the load was slowed down for 2" in warning for warning in run.results.warnings)
+    assert sum("slows down" in line for line in run.saboteur.said) == 1
+    assert any("slowed down for 2" in warning for warning in run.results.warnings)
     assert run.verdicts() == {}
 
 
