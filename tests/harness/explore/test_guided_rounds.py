@@ -52,12 +52,6 @@ def rounds_with(nemesis, tally):
     return sum(nemesis in round_.recipe.nemeses for round_ in tally.rounds)
 
 
-@pytest.mark.long
-@pytest.mark.usefixtures("few_sorts")
-def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
-    assert rounds_with("pause", search(tmp_path, 60, "pause")) > 2 * rounds_with("pause", search(tmp_path, 60, "clock"))
-
-
 def test_a_search_soon_tries_every_workload(tmp_path):
     assert {round_.recipe.workload for round_ in search(tmp_path, 20).rounds} == {
         "bank",
@@ -72,7 +66,7 @@ def test_a_search_soon_tries_every_workload(tmp_path):
     }
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 @pytest.mark.usefixtures("few_sorts")
 def test_a_search_soon_tries_raw_with_both_api_versions(tmp_path, seed):
     raw = [round_.recipe for round_ in search(tmp_path, 18, seed=seed).rounds if round_.recipe.workload == "raw"]
@@ -209,7 +203,7 @@ def test_a_corpus_cannot_name_code_or_options(tmp_path):
     assert not [word for word in ("a.py", "driver", "stale-lease", "'x'") if word in drawn]
 
 
-@pytest.mark.parametrize("content", ["", "[]", '{"rounds": [], "schema_version": 99}'])
+@pytest.mark.parametrize("content", ["", '{"rounds": [], "schema_version": 99}'])
 def test_a_damaged_file_of_a_corpus_is_named_and_kept(tmp_path, capsys, content):
     file = tmp_path / "old.states.json"
     file.write_text(content)

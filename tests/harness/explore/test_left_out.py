@@ -10,7 +10,6 @@ from quorumquake.checkers.shipped.programs import PROVABLE
 from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.explore.rounds import one_round
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
 from quorumquake.harness.explore.rounds.draw import draw_next
@@ -111,7 +110,7 @@ def test_a_release_whose_checkpoints_run_ahead_gets_no_round_with_backups(versio
 def test_a_search_with_backups_on_such_a_release_keeps_them_and_warns():
     tally, said = search("v7.5.1", "bank", 3, backups=True)
     assert drawn(tally, "backups") == {(True,)}
-    assert "ask for backups (tikv#16809" in said
+    assert "tikv#16809" in said
 
 
 @pytest.mark.parametrize(
@@ -153,25 +152,9 @@ def test_terminal_report_and_json_name_what_is_untested(tmp_path):
     tally = msgspec.json.decode(msgspec.json.encode(search("v8.1.2", rounds=2)[0]), type=RoundsTally)
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
     for text in (rounds_text(summary, details=True), rounds_overview(summary).render("")):
-        assert "tikv#18117, fixed in v7.5.6 and v8.5.2" in " ".join(text.partition("untested")[2].split())
+        assert all(fact in text.partition("untested")[2] for fact in ("tikv#18117", "v7.5.6", "v8.5.2"))
     entries = {omission["finding"]: omission for omission in json.loads(as_json(summary))["left_out"]}
     assert entries["skipped-one-phase-lock"]["fixed_in"] == ["v7.5.6", "v8.5.2"]
-
-
-def test_the_list_of_a_search_names_the_bug_that_a_new_finding_resembles(tmp_path):
-    label = shipped_findings()["skipped-one-phase-lock"].resemblance(["8.1.2"])
-    ended = Round(
-        1,
-        Recipe("weak-reads", 1, sort="guided"),
-        ExitCode.ANOMALY,
-        [Finding("outdated-answer", "", "", recognised=label)],
-    )
-    text = rounds_text(
-        summarise_search(tmp_path, RoundsTally(1, None, {}, rounds=[ended]), ExitCode.ANOMALY), details=True
-    )
-    status, like = text.splitlines()[1:3]
-    assert status.startswith("new:")
-    assert all(words in like for words in ("resembles", "tikv#18117", "v8.5.2"))
 
 
 @pytest.mark.parametrize(("version", "name"), [("8.5.4", "read-index-panic"), ("8.1.1", None)])

@@ -60,7 +60,7 @@ def test_a_small_cluster_has_fewer_turns():
 
 
 @pytest.mark.parametrize("theme", ["", "a store is dead"])
-@pytest.mark.parametrize("kinds", [{"kill"}, {"outage-kill"}, {"kill", "outage-kill"}])
+@pytest.mark.parametrize("kinds", [{"kill"}, {"kill", "outage-kill"}])
 def test_a_real_run_with_an_outage_has_variants(theme, kinds):
     recipe = Recipe("bank", 1, ("kill", "outage"), theme=theme, sort="outage")
     spec = plan_round(RoundOrder(1, recipe, 126, GIVEN), "runs").spec

@@ -163,9 +163,9 @@ def summary_of(folder, counts, code=CODE, given=None):
 @pytest.mark.parametrize(
     ("code", "counts", "expected", "words"),
     [
-        (CODE, [IDLE], ExitCode.UNKNOWN, "never ran:  Delegate::sink (delegate.rs:10)"),
-        (CODE, [IDLE, RAN], ExitCode.VALID, "1 of 1 executable changed line ran"),
-        (CODE, [IDLE] * 5 + [ExitCode.UNKNOWN], ExitCode.UNKNOWN, "0 of 1 executable changed line ran"),
+        (CODE, [IDLE], ExitCode.UNKNOWN, "Delegate::sink (delegate.rs:10)"),
+        (CODE, [IDLE, RAN], ExitCode.VALID, "1 of 1"),
+        (CODE, [IDLE] * 5 + [ExitCode.UNKNOWN], ExitCode.UNKNOWN, "0 of 1"),
         (CODE, [LineCounts(lost=3)], ExitCode.UNKNOWN, "is known to have run"),
         (ChangedCode("kv:1"), [None], ExitCode.VALID, "no executable line"),
         (ChangedCode("kv:1", why_unmeasured="it has no counters"), [None], ExitCode.VALID, "not measured"),

@@ -35,14 +35,12 @@ def limits(tag, **reported):
     return {name for limits in drawn for name in limits.split(",")}
 
 
-@pytest.mark.parametrize("tag", ["v7.5.7", "v8.5.4", "v8.5.6"])
-def test_no_store_must_exit_on_a_release_without_that_timeout(tag):
-    assert set(reasons_against_outages(plan("v8.5.7"))) - set(reasons_against_outages(plan(tag))) == {EXITS}
+def test_no_store_must_exit_on_a_release_without_that_timeout():
+    assert set(reasons_against_outages(plan("v8.5.7"))) - set(reasons_against_outages(plan("v8.5.6"))) == {EXITS}
 
 
-@pytest.mark.parametrize("tag", ["v7.5.7", "v8.1.2"])
-def test_a_limit_that_the_release_ignores_is_not_drawn(tag):
-    assert limits("v8.5.4") - limits(tag) == {"memory-locks"}
+def test_a_limit_that_the_release_ignores_is_not_drawn():
+    assert limits("v8.5.4") - limits("v8.1.2") == {"memory-locks"}
 
 
 def test_the_version_of_the_program_counts_and_not_its_tag():

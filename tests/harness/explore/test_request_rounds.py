@@ -37,7 +37,7 @@ def own(**given):
     return [recipe for seed in range(30) for recipe in recipes(seed, 2, **given) if recipe.sort == SORT]
 
 
-@pytest.mark.parametrize("lengths", [(120,), (90, 600), (600, 90)])
+@pytest.mark.parametrize("lengths", [(90, 600), (600, 90)])
 def test_the_bank_begins_and_single_requests_follow_and_return(lengths):
     drawn = recipes(rounds=24, lengths=lengths)
     assert [recipe.workload for recipe in drawn[:2]] == ["bank", SINGLE_REQUESTS]

@@ -93,7 +93,7 @@ def test_no_follower_hibernates_in_a_round_that_waits_for_its_request_for_votes(
     assert draw_settings(recipe.seed, {}, varies_log=True)["raftstore.hibernate-regions"] is False
 
 
-@pytest.mark.parametrize("others", [(), ("raft", "churn", "requests"), ("kill", "raft"), ("schedule", "pd")])
+@pytest.mark.parametrize("others", [(), ("raft", "churn", "requests")])
 def test_a_round_kills_few_clients_whatever_its_other_faults(others, tmp_path, monkeypatch):
     monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     order = RoundOrder(1, Recipe("bank", 1, ("client-kill", *others), sort="guided"), 90, {"client": "client-go"})

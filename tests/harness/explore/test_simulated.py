@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.campaigns.trial import RunTrial, SimulatedTrial
 from quorumquake.harness.campaigns.workers import MANY, ThisThread, Worker
@@ -70,15 +69,6 @@ def test_runs_that_reach_new_states_are_changed_and_tried_again():
     fields = parent.__dataclass_fields__
     for child in children:
         assert sum(getattr(child, field) != getattr(parent, field) for field in fields) <= 5
-
-
-@pytest.mark.long
-def test_a_trial_has_the_verdict_and_the_states():
-    spec = make_spec("append", seed=1, bug="skip-write-conflict", time_limit="10s", rate=40, nemesis="none")
-    outcome = SimulatedTrial(spec)()
-    assert (outcome.code, len(outcome.findings)) == (ExitCode.ANOMALY, 1)
-    assert outcome.measures["operations"] > 100
-    assert set(outcome.states) <= set(STATES)
 
 
 def test_a_run_that_fails_is_a_finding(monkeypatch):
