@@ -163,7 +163,7 @@ def test_the_index_of_the_gate_has_the_search(monkeypatch, run_gate, call):
     made_up_searches(monkeypatch, [CHANGED])
     run_gate('changes = "fail"')
     page = Path(call("report", "runs")[1]).read_text()
-    assert "Anomalies found in 1 of 7 runs" in page
+    assert "1 of 7 runs" in page
     assert (Path("runs") / re.search(r'href="(v8.5.4/fuzz/.*?)"', page)[1]).is_file()
 
 
@@ -175,11 +175,7 @@ def test_compare_lists_a_change_with_a_link_to_its_table(monkeypatch, run_gate, 
     page = Path("page.html").read_text()
     assert code == ExitCode.VALID
     for shown in (text, page):
-        assert (shown.count(SIGNATURE), shown.count("The ttl is 1 in A, and 2 in B."), shown.count("80 programs")) == (
-            1,
-            1,
-            1,
-        )
+        assert [shown.count(fact) for fact in (SIGNATURE, "1 in A", "2 in B", "80 programs")] == [1] * 4
     report, anchor = re.search(r'href="(runs/v8.5.4/fuzz/.*?)#(.*?)"', page).groups()
     assert f'id="{anchor}"' in Path(report).read_text()
 

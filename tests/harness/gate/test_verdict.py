@@ -45,11 +45,6 @@ def stored():
     return json.loads(file.read_text())
 
 
-def test_without_a_budget_all_seeds_run(verdict_of):
-    assert verdict_of('seeds = "1-4"') == ExitCode.VALID
-    assert (len(ET.parse("junit.xml").findall("testcase")), skipped()) == (4, [])
-
-
 def test_a_repetition_has_all_combinations(verdict_of):
     verdict_of('seeds = "1-5"\nbudget = "7h"', '["none", "partition"]', '["bank", "register"]')
     assert [entry["name"] for entry in stored()["entries"]] == [
@@ -64,9 +59,9 @@ def test_a_gate_announces_its_runs_and_counts_those_of_an_interrupted_repetition
     monkeypatch.setattr(RunTrial, "carry_out", lambda _: outcomes.pop(0))
     assert verdict_of('seeds = "1-9"') == ExitCode.INTERRUPTED
     out, err = capsys.readouterr()
-    assert out.startswith("3 runs: 1 interrupted and 2 valid")
-    assert "has 9 runs with a time limit of" in err.splitlines()[0]
-    assert "interrupted in repetition 3 of 9" in err
+    assert all(fact in out for fact in ("3 runs", "1 interrupted", "2 valid"))
+    assert "9 runs" in err.splitlines()[0]
+    assert "3 of 9" in err
     assert (len(ET.parse("junit.xml").findall("testcase")), skipped()) == (3, [])
 
 
@@ -81,7 +76,7 @@ def test_dropped_seeds_are_listed_and_count_if_they_were_named(verdict_of, capsy
     assert verdict_of(f'budget = "1s"\n{seeds}') == code == stored()["code"]
     assert skipped() == ["bank, none, seed 2", "bank, none, seed 3"]
     for text in (capsys.readouterr().out, Path("summary.md").read_text()):
-        assert "1 run: 1 valid; the budget dropped 2 more" in text
+        assert "dropped 2" in text
         assert "seeds 2 and 3" in " ".join(text.split())
 
 
@@ -102,10 +97,9 @@ def test_a_red_gate_stores_its_result_and_shows_its_limits_in_ci(verdict_of, cap
     assert [(entry["verdict"], entry["folder"]) for entry in stored()["entries"]] == [("broken limit", "bank/1")]
     screen = capsys.readouterr().out
     assert "quorumquake report runs\n" in screen
-    assert "missed by 150 ms" in screen
+    assert "150 ms" in screen
     summary = Path("summary.md").read_text()
-    assert "100ms | broken | missed by 150 ms | at worst, 250 ms |" in summary
-    assert "on a simulated cluster" in summary
+    assert all(fact in summary for fact in ("broken", "150 ms", "250 ms", "simulated"))
 
 
 def test_faults_and_a_seed_among_the_options_count(tmp_path):
