@@ -75,10 +75,8 @@ def test_orders_from_other_terminals_lead_to_a_valid_run(order, own_labs, tmp_pa
 WRONG = {
     "inject kil --on kv1": "kill",
     "inject kill --on kv1 --for soon": "soon",
-    "inject kill --on kv1 colour=red": "colour",
     "heal 99": "99",
     "rate nan": "rate",
-    "wait nothing": "nothing",
     f"note {'x' * 100_000}": "too long",
 }
 

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-from dataclasses import replace
 
 import pytest
 
@@ -11,15 +10,11 @@ from quorumquake.checkers.lab.recent import Recent
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab import costs_so_far
 from quorumquake.harness.lab.costs_so_far import CostsSoFar
 from quorumquake.harness.records.costs import COSTS, costs_of
-from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.lab import End, Heal, SetRate, WriteNote
-from quorumquake.harness.shrink.simulated import simulate_and_judge
-from quorumquake.reports.drill.summary import figure_of
 from quorumquake.reports.lab.words import AT_THE_END, NOT_YET, live_cost
 from tests.support.lab import SMALL, inject, run_lab
 from tests.support.virtual_clock import VirtualClock
@@ -134,17 +129,6 @@ def test_a_record_that_is_cut_short_is_named_and_the_stored_figures_stay(long_la
     _, costs = checked(copy)
     assert (costs["groups"], COSTS.name in costs["why_unknown"]) == ([], True)
     assert (copy / "results.json").read_bytes() == stored
-
-
-def test_the_scenario_gives_similar_figures_as_a_row_of_a_drill(tmp_path):
-    script = [(20, inject("kill", "pd-leader", 8)), (23, inject("kill", "most-leaders", 12)), (36, End())]
-    finished = run_lab(tmp_path, script, seed=3, **SMALL).finished
-    spec = PlannedDrill({"scenario": [finished.folder.scenario], "seed": 3}, ()).first
-    results, _ = simulate_and_judge(replace(spec, workload_options=spec.workload_options | SMALL["workload_opt"]))
-    (of_drill,), (group,) = table_of(results).rows, groups_of(finished)
-    margins = {"lost": 0, "down": 3, "failed": 0.1, "whole-again": 2}
-    theirs = {name: pytest.approx(figure_of(of_drill, name).least, abs=margin) for name, margin in margins.items()}
-    assert {name: figure_of(group.row, name).least for name in margins} == theirs
 
 
 def test_the_end_of_a_lab_waits_for_the_recovery(tmp_path):

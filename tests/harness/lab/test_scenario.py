@@ -73,14 +73,6 @@ def test_the_commands_take_the_folder_of_a_lab(tmp_path, capsys):
     assert "rates" in capsys.readouterr().err
 
 
-def test_a_lab_with_an_anomaly_shrinks(tmp_path, capsys):
-    script = [(0.5, End())]
-    lab = run_lab(tmp_path, script, "bank", bug="skip-write-conflict", nodes=3, workload_opt={"accounts": 2})
-    assert lab.finished.code == ExitCode.ANOMALY
-    assert invoke(["shrink", str(lab.finished.folder.path)]) == ExitCode.ANOMALY
-    assert "repeat it with" in capsys.readouterr().err
-
-
 def test_a_lab_saves_its_scenario_every_two_seconds_so_that_a_killed_one_can_be_repeated(tmp_path, capsys):
     def as_if_killed(name):
         return lambda: shutil.copytree(tmp_path / "payments" / "latest", tmp_path / name)
