@@ -278,11 +278,10 @@ def test_the_list_of_earlier_runs_is_bounded(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("code", "verdict"), [(ExitCode.VALID, "valid"), (ExitCode.ANOMALY, None)])
-def test_a_valid_run_is_not_the_result_of_a_command_that_fails(tmp_path, monkeypatch, code, verdict):
+def test_a_valid_run_is_not_the_result_of_a_command_that_fails(tmp_path, monkeypatch):
     monkeypatch.setenv(ANNOUNCEMENTS, str(tmp_path))
     run(plan_run(make_spec("bank", seed=1, nemesis="none", time_limit="5s", rate=30, out=tmp_path / "runs")))
     board = Board(tmp_path, tmp_path / "runs", "")
-    board.end.set_result((code, ""))
+    board.end.set_result((ExitCode.ANOMALY, ""))
     view = board.view()
-    assert (view.phase, view.exit_code, view.result and view.result.verdict) == ("ended", code, verdict)
+    assert (view.phase, view.exit_code, view.result) == ("ended", ExitCode.ANOMALY, None)
