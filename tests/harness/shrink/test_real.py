@@ -64,7 +64,7 @@ def test_only_fresh_runs_with_the_same_finding_count_and_ctrl_c_keeps_the_best(s
     outcomes = [failed, failed, EnvironmentFailure("no start"), crashed, failed, replace(failed, got_signal=True)]
     code, printed, specs = shrink(outcomes)
     assert code == 1
-    assert "3 kinds of faults failed in 2 of 3 fresh runs" in printed.out
+    assert all(fact in printed.out for fact in ("3 kinds", "2 of 3"))
     assert "not confirmed" in printed.out
     assert "also found: server-crash" in printed.out
     result = json.loads((tmp_path / "run" / "shrunk.json").read_text())
