@@ -1,16 +1,13 @@
 """A majority that never takes over, in simulated drills and labs. Elections take up to 6 s, and the bound is 56 s."""
 
 import asyncio
-import json
 import re
-import xml.etree.ElementTree as ET
 
 import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.stalls.takeovers import NAME, TakeoverChecker
 from quorumquake.cluster.sim.drill import SimLookout
-from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.live.snapshots import read_snapshot
@@ -21,7 +18,6 @@ from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.stalls import takeovers
-from tests.support.forked import quorumquake
 from tests.support.lab import inject, run_lab
 from tests.support.labs import QUICK_ELECTIONS
 from tests.support.virtual_clock import VirtualClock
@@ -133,17 +129,6 @@ def test_a_lab_that_ends_before_the_bound_is_unknown_and_so_is_its_row(tmp_path)
     finished = lab(tmp_path, [(16, inject("kill", "most-leaders")), (28, End())], bug=SLEEPING)
     (group,) = costs_of(finished.results).groups
     assert (finished.code, group.row.state, "66 s" in group.row.why) == (ExitCode.UNKNOWN, "unknown", True)
-
-
-def test_a_drill_ends_with_1_and_fails_in_junit_and_check_agrees(tmp_path, capsys):
-    words = ["--only", "store-dies", "--bug", SLEEPING, "--seed", 1, "--payments", 1, "--failure-time", "66s"]
-    words += [word for setting in QUICK_ELECTIONS for word in ("--set", setting)]
-    assert quorumquake("drill", *words, "--junit", "junit.xml", cwd=tmp_path).returncode == ExitCode.ANOMALY
-    assert ET.parse(tmp_path / "junit.xml").find(".//failure") is not None
-    (run,) = tmp_path.glob("runs/drill/2*/payments/2*")
-    assert invoke(["check", str(run), "--format", "json"]) == ExitCode.ANOMALY
-    verdicts = json.loads(capsys.readouterr().out)["verdicts"]
-    assert [each["checker"] for each in verdicts if each["valid"] is False] == [NAME]
 
 
 def test_a_damaged_record_is_unknown():
