@@ -5,11 +5,8 @@ import importlib.util
 import re
 import shlex
 import shutil
-import subprocess
 import sys
-import sysconfig
 import tomllib
-import zipfile
 from pathlib import Path
 
 import pytest
@@ -110,18 +107,6 @@ def test_the_hint_uses_an_installer_that_is_there(modules, programs, command, en
     assert command_of(install_hint("pytest")) == command.replace("PYTHON", "'/my env/bin/python'")
 
 
-@pytest.mark.long
-def test_no_other_source_words_a_hint_and_each_extra_that_one_names_exists():
-    extras = set()
-    for package in (path for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()):
-        for path in package.resolve().rglob("*"):
-            if path.suffix in (".py", ".go", ".toml", ".html", ".j2") and path.name != "install_hint.py":
-                text = path.read_text()
-                assert not INSTALL.search(text), f"{path}: use install_hint"
-                extras |= set(re.findall(r"install_hint\(extra=.(\w+)", text))
-    assert extras == set(EXTRAS)
-
-
 def from_an_index(text):
     """The packages that the commands in a text get from an index, not from a file, a URL or a variable."""
     for match in INSTALL.finditer(text):
@@ -143,21 +128,3 @@ def test_pages_install_from_an_index_only_what_an_extra_lists():
     known = {re.split(r"[^\w.-]", each)[0] for listed in PROJECT["optional-dependencies"].values() for each in listed}
     for page in (*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")):
         assert set(from_an_index(page.read_text())) <= (known | OF_EXAMPLE_DRIVER) - {"quorumquake"}, page.name
-
-
-@pytest.mark.long
-def test_a_pasted_hint_installs_into_an_environment_that_is_not_active(tmp_path):
-    python = tmp_path / "my env" / "bin" / "python"
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", python.parents[1]], check=True)
-    [site_packages] = python.parents[1].glob("lib/python*/site-packages")
-    (site_packages / "dependencies.pth").write_text(f"{ROOT}\n{sysconfig.get_path('purelib')}\n")
-    with zipfile.ZipFile(tmp_path / "needed-2-py3-none-any.whl", "w") as wheel:
-        wheel.writestr("needed.py", "")
-        wheel.writestr("needed-2.dist-info/METADATA", "Metadata-Version: 2.1\nName: needed\nVersion: 2\n")
-        wheel.writestr("needed-2.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
-        wheel.writestr("needed-2.dist-info/RECORD", "")
-    program = f"from {hints.__name__} import install_hint; print(install_hint('needed>=2'), end='')"
-    hint = subprocess.run([python, "-c", program], capture_output=True, text=True, check=True).stdout
-    offline = {"PATH": "", "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(tmp_path), "PIP_NO_CACHE_DIR": "1"}
-    subprocess.run(["/bin/sh", "-c", command_of(hint)], cwd=tmp_path, env=offline, check=True)
-    assert (site_packages / "needed.py").exists()

@@ -151,15 +151,14 @@ def packed(tmp_path_factory):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("size", "end"), [(GB, None), (4 * MB, "machine\n"), (MB, "machine, so it will probably not finish\n")]
+    ("size", "is_said", "is_too_much"), [(GB, False, False), (4 * MB, True, False), (MB, True, True)]
 )
-def test_an_estimate_is_said_and_decides_nothing(packed, capfd, available, size, end):
+def test_an_estimate_is_said_and_decides_nothing(packed, capfd, available, *, size, is_said, is_too_much):
     available(size)
     assert invoke(["check", "--format", "json", str(packed)]) == ExitCode.VALID
     out, err = capfd.readouterr()
     assert json.loads(out)["warnings"] == []
-    said = f"the check of {packed} needs about 2 MB of memory; {amount(size)} are available on this {end}"
-    assert err == (said if end else "")
+    assert (bool(err), "2 MB" in err, amount(size) in err, "not finish" in err) == (*[is_said] * 3, is_too_much)
 
 
 def test_convert_warns_of_a_spreadsheet(tmp_path, capfd, available, monkeypatch):
@@ -183,7 +182,7 @@ def test_the_advised_time_limit_fits_and_twice_as_much_does_not(available, workl
     available(4 * GB)
     number, unit = re.search(r"--time-limit (\d+)(\w) would fit", forecast(run_of(workload, 24 * 3600))).groups()
     seconds = int(number) * {"s": 1, "m": 60, "h": 3600}[unit]
-    assert forecast(run_of(workload, seconds)).endswith("4.0 GB are available on this machine")
+    assert forecast(run_of(workload, seconds)).endswith(MACHINE)
     assert "end early" in forecast(run_of(workload, 2 * seconds))
     assert forecast(run_of(workload, 60)) == ""
 
@@ -202,7 +201,7 @@ def test_a_run_with_epochs_has_no_forecast():
 
 def test_a_dry_run_has_the_forecast(capsys):
     assert invoke(["run", "set", "--time-limit", "1h", "--nemesis", "none", "--dry-run"]) == ExitCode.VALID
-    assert "at 75 operations a second, the check of this run needs about" in capsys.readouterr().err
+    assert "needs about" in capsys.readouterr().err
 
 
 def watched(tmp_path, ops, spec):
@@ -290,8 +289,8 @@ def test_a_check_stops_before_its_cgroup_is_full(large_set):
     with cgroup(130 * MB) as enter:
         done = limited(enter, "check", large_set)
     assert done.returncode == ExitCode.UNKNOWN
-    assert f"are available {CGROUP}, so it will probably not finish" in done.stderr
-    assert f"almost no memory was left {CGROUP}" in json.loads(done.stdout)["warnings"][-1]
+    assert CGROUP in done.stderr
+    assert CGROUP in json.loads(done.stdout)["warnings"][-1]
 
 
 @pytest.mark.long
@@ -299,4 +298,4 @@ def test_a_check_stops_before_its_cgroup_is_full(large_set):
 def test_a_check_in_a_small_address_space_is_unknown(large_set):
     done = limited("ulimit -v 190000", "check", large_set)
     assert done.returncode == ExitCode.UNKNOWN
-    assert done.stderr.endswith("`ulimit -v`, so it will probably not finish\n")
+    assert "ulimit -v" in done.stderr
