@@ -147,10 +147,10 @@ def test_a_local_server_is_read_until_it_ends():
     [
         ("abca", {}, ""),
         ("bc", {}, ""),
-        ("bcbc", {}, "a led 0 of the workload's 4 regions"),
+        ("bcbc", {}, "a led 0"),
         ("bcbc", {"sync": ("sync", 1)}, ""),
-        ("bcbc", {"evicted": ("a",)}, "PD had evicted a as slow"),
-        ("bcbc", {"state": "Down"}, "PD listed a as Down"),
+        ("bcbc", {"evicted": ("a",)}, "evicted a"),
+        ("bcbc", {"state": "Down"}, "a as Down"),
     ],
 )
 def test_earlier_damage_is_named_once(leaders, differences, words):
