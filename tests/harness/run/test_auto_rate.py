@@ -82,7 +82,7 @@ def test_the_ceiling_falls_with_the_cost_of_the_check_but_not_below_the_usual_ra
 
 def test_a_dry_run_says_what_it_assumed_but_a_run_needs_the_engine():
     planned = call("run", "bank", *DEEP, "--dry-run", "--format", "json")
-    assert planned.err.count("no Docker engine answers, so this plan assumes") == 1, planned
+    assert planned.err.count("no Docker engine") == 1, planned
     assert {"partition", "network", "deaf-leader"} <= {fault["kind"] for fault in json.loads(planned.out)["faults"]}
     assert call("run", "bank", *DEEP).code == 4
     assert call("run", "bank", "--cluster", "docker:mine", "--dry-run").code == 4

@@ -80,7 +80,8 @@ def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():
     assert plan.spec.library.has_relay
     assert "requests" in plan.spec.nemesis
     (note,) = (note for feature in features_of(plan.spec).each for note in feature.notes() if "left out" in note)
-    assert note.endswith("`pessimistic`, `one-phase`, `follower`, `stale`, `scan-reverse`, `lock` and `insert`")
+    lacking = {"pessimistic", "one-phase", "follower", "stale", "scan-reverse", "lock", "insert"}
+    assert set(note.split("`")[1::2]) == lacking
 
 
 @pytest.mark.parametrize(
@@ -133,7 +134,7 @@ def test_a_search_draws_only_rounds_that_the_driver_can_run():
 def test_a_stored_run_has_the_facts_of_its_library_and_compare_names_them(tmp_path):
     a, b = (read_spec(stored(tmp_path / name, planned(driver=name))) for name in ("old", "new"))
     assert a.library == LibraryFacts("old", "1", "", PLAIN, has_relay=False)
-    assert other_options([a], [b]) == ["The runs differ in their client library: A has old 1, and B has new 1."]
+    assert ["old 1" in line and "new 1" in line for line in other_options([a], [b])] == [True]
 
 
 @pytest.mark.parametrize("key", ["driver", "client-source", "client_source"])

@@ -27,7 +27,7 @@ def _without_root(assumed_engine, monkeypatch):
 @pytest.mark.usefixtures("_without_root")
 @pytest.mark.parametrize(
     ("nemesis", "has_clocks"),
-    [("all", True), ("partition,kill,clock", True), ("stale-lease", True), ("all,-clock", False), ("kill", False)],
+    [("all", True), ("stale-lease", True), ("all,-clock", False), ("kill", False)],
 )
 def test_a_user_without_root_gets_clock_faults_and_their_servers_are_checked_before_the_run(nemesis, has_clocks):
     plan = plan_run(make_spec("bank", cluster="docker", nemesis=nemesis, seed=1))

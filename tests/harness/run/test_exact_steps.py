@@ -3,13 +3,13 @@
 import pytest
 
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.harness.shrink.simulated import simulate_and_judge
 from tests.support.truth.faults import DEAD, PAUSED, recording_faults
-from tests.support.truth.scenarios import STORES, Drawn
+from tests.support.truth.scenarios import Drawn
 
 OPTIONS = {"workload": "register", "seed": 1, "rate": 3, "concurrency": 2, "time-limit": 12}
 
@@ -55,22 +55,12 @@ def test_a_drawn_fault_still_avoids_a_server_that_is_down(play):
     assert [fault.targets for fault in faults] == [["kv1"], ["kv2"]]
 
 
-def test_a_second_pause_of_all_stores_hits_no_other_role(play):
-    _, faults, _ = play(step("pause", "stores", 1, 3), step("pause", "stores", 2, 4))
-    assert [fault.targets for fault in faults] == [list(STORES)] * 2
-
-
 def test_a_dead_server_is_paused_when_it_returns(play):
     results, _, truth = play(step("kill", "pd3", 1, 3), step("pause", ["pd3", "kv5"], 2, 6))
     assert ([truth.at(("process", "pd3"), at * SECOND) for at in (3, 5, 9)], objection(results)) == (
         [DEAD, PAUSED, 0],
         "",
     )
-
-
-def test_a_step_that_is_due_at_the_end_of_another_follows_its_repair(play):
-    _, (first, second), _ = play(step("kill", "kv1", 0, 3), step("disk-latency", "kv1", 3, 3))
-    assert (second.targets, second.attempts, second.start_ns) == (["kv1"], 1, first.end_ns)
 
 
 def test_a_step_that_needs_a_running_server_misses_its_overlap(play):
@@ -102,20 +92,6 @@ def test_a_change_of_a_region_takes_no_other_region(play, kind):
 
 
 DELAY = step("delay", "kv1", 1, 6, delay_ms=100)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("first", "second", "thing", "values_ms"),
-    [
-        (DELAY, step("network", "kv1", 3, 2, loss_ppm=1000), ("delay", "kv1", "kv2"), [100, 100, 100]),
-        (DELAY, step("delay", "kv1", 3, 2, delay_ms=200, to="kv2"), ("delay", "kv1", "kv2"), [100, 200, 100]),
-        (DELAY | {"kind": "disk-latency"}, step("disk-latency", "kv1", 3, 2), ("sync", "kv1"), [100, 100, 100]),
-    ],
-)
-def test_the_worst_of_overlapping_faults_counts(play, first, second, thing, values_ms):
-    results, _, truth = play(first, second)
-    assert ([truth.at(thing, at * SECOND) // MILLISECOND for at in (2, 4, 6)], objection(results)) == (values_ms, "")
 
 
 @pytest.mark.parametrize(

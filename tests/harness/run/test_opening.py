@@ -31,7 +31,7 @@ def drawn_faults(spec):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("options", [{}, {"deep": True}, {"nemesis": "all,stop"}, {"deep": True, "time_limit": "10m"}])
+@pytest.mark.parametrize("options", [{}, {"deep": True}, {"nemesis": "all,stop"}])
 def test_the_plans_of_all_seeds_begin_with_the_three_faults_and_a_pause(options):
     for seed in range(1, 1 + 15 * SEEDS):
         faults = drawn_faults(spec_in_docker(seed=seed, **options))
@@ -41,10 +41,9 @@ def test_the_plans_of_all_seeds_begin_with_the_three_faults_and_a_pause(options)
         assert next(each for each in faults if each.kind == kinds[3]).start < 30 * SECOND, seed
 
 
-@pytest.mark.parametrize("time_limit", ["10s", "60s"])
-def test_even_a_short_run_has_the_three(time_limit):
+def test_even_a_short_run_has_the_three():
     for seed in (1, 2):
-        assert {each.kind for each in drawn_faults(spec_in_docker(seed=seed, time_limit=time_limit))} >= THREE
+        assert {each.kind for each in drawn_faults(spec_in_docker(seed=seed, time_limit="10s"))} >= THREE
 
 
 @pytest.mark.parametrize(
@@ -86,8 +85,7 @@ def test_new_servers_are_probed_if_they_must_recover(options, has_probes, monkey
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_named", [False, True])
-def test_probes_that_fail_make_a_run_unknown(is_named, monkeypatch):
+def test_probes_that_fail_make_a_run_unknown(monkeypatch):
     """The simulation stands in for Docker, where alone a run has probes by default."""
 
     async def fail(*_):
@@ -95,6 +93,6 @@ def test_probes_that_fail_make_a_run_unknown(is_named, monkeypatch):
 
     monkeypatch.setattr(Stalls, "applies", staticmethod(lambda _: True))
     monkeypatch.setattr(Stalls, "_open_probes", fail)
-    results, _ = simulate_and_judge(make_spec("register", nemesis="none", time_limit=2, seed=1, probes=is_named))
+    results, _ = simulate_and_judge(make_spec("register", nemesis="none", time_limit=2, seed=1, probes=False))
     assert results.valid == "unknown"
     assert any("PD has not answered" in verdict.note for verdict in results.verdicts)

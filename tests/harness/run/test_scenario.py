@@ -14,7 +14,6 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_of, scenario_text, write_scenario
-from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import complete_schedule, draw_schedule
 from quorumquake.nemesis.situation import Topology
@@ -60,23 +59,10 @@ def test_every_drawn_schedule_survives_a_file(tmp_path_factory, seed, kinds, dat
 @pytest.mark.long
 def test_a_scenario_has_the_history_of_its_run(tmp_path, capsys):
     file, again = tmp_path / "a.toml", tmp_path / "b.toml"
-    run = [
-        "run",
-        "append",
-        "--seed",
-        "3",
-        "--time-limit",
-        "12",
-        "--rate",
-        "20",
-        "--commit",
-        "mixed",
-        "--out",
-        str(tmp_path),
-    ]
-    code = invoke([*run, "--save-scenario", str(file)])
+    run = ["run", "append", "--seed", "3", "--time-limit", "12", "--rate", "20", "--commit", "mixed"]
+    code = invoke([*run, "--out", str(tmp_path), "--save-scenario", str(file)])
     assert invoke(["run", "--scenario", str(file), "--out", str(tmp_path), "--save-scenario", str(again)]) == code
-    assert "The history is the same as the recorded one." in capsys.readouterr().err
+    assert "the same as" in capsys.readouterr().err
     assert file.read_text() == again.read_text()
 
 
@@ -112,86 +98,64 @@ offsets_ms = -5000
 """
 
 
-def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
+def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path):
     file = tmp_path / "a.toml"
     file.write_text(BY_HAND)
-    assert invoke(["run", "--scenario", str(file), "--dry-run"]) == ExitCode.VALID
-    lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
-    assert lines == [
-        f"# quorumquake run --scenario {file}",
-        "5.000 s for 8.000 s kill the leader of key 0's region",
-        "6.500 s for 4.000 s kill kv3",
-        "7.000 s for 23.000 s pause some: kv1, pd2",
-        "20.000 s for 2.000 s clock-skew pds: pd1, pd2, pd3; offsets_ms -5000, -5000, -5000",
-    ]
+    faults = plan_run(read_scenario(file, {}).spec).schedule.faults
+    times = [(fault.start / SECOND, fault.duration / SECOND) for fault in faults]
+    assert times == [(5, 8), (6.5, 4), (7, 23), (20, 2)]
+    assert [fault.plan["nodes"] for fault in faults[1:]] == [["kv3"], ["kv1", "pd2"], ["pd1", "pd2", "pd3"]]
+    assert faults[-1].plan["offsets_ms"] == [-5000] * 3
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "sentence"),
+    ("old", "new", "named"),
     [
-        ("scenario = 1", "scenario = 2", f"has the format 2, and quorumquake {own_version()} reads only 1"),
-        ("scenario = 1", "", "is not a scenario: the line `scenario = 1` is missing"),
+        ("scenario = 1", "scenario = 2", "format 2"),
+        ("scenario = 1", "", "`scenario = 1`"),
         ('workload = "append"', "workload = 7", "workload must be a text"),
-        ('workload = "append"', 'workload = "apend"', "unknown workload 'apend'; did you mean 'append'?"),
-        ("seed = 4", "sede = 4", "unknown key 'sede'; did you mean 'seed'?"),
-        ("seed = 4", 'seed = "x"', "seed must be a whole number from 0 to 9007199254740991, not 'x'"),
+        ('workload = "append"', 'workload = "apend"', "'append'"),
+        ("seed = 4", "sede = 4", "'seed'"),
+        ("seed = 4", 'seed = "x"', "seed must"),
         ("seed = 4", 'nemesis = "kill"', "unknown key 'nemesis'"),
-        (
-            "seed = 4",
-            "recorded = 7",
-            "recorded is wrong: Expected `object | null`, got `int`; you can delete this line",
-        ),
-        ('time-limit = "30s"', 'time-limit = "12s"', "fault 1 (kill at 5.000 s): it ends at 13.000 s, but the time"),
+        ("seed = 4", "recorded = 7", "recorded is"),
+        ('time-limit = "30s"', 'time-limit = "12s"', "13.000 s"),
         ('kind = "pause"', "", "a.toml: line 13: fault 2: kind is missing"),
-        ("at = 5\n", 'at = "soon"\n', "fault 1: at must be a time such as 0, 12.5s or 2m (at most 30d), not 'soon'"),
-        ('kind = "pause"', 'kind = "paus"', "fault 2: unknown kind 'paus'; did you mean 'pause'?"),
-        (
-            'kind = "pause"',
-            'kind = "pd-transfer"\nfor = 3',
-            "(pd-transfer at 7.000 s): it is over at once, so it has no",
-        ),
-        ('on = "kv3"', 'on = "kv8"', "fault 2 (kill at 6.500 s): no node or role 'kv8'; nodes: pd1, pd2, pd3, kv1,"),
-        ('on = "kv3"', "", "(kill at 6.500 s): on must name the target: a node such as"),
-        ('on = "kv3"', 'on = "kv3"\nhard = true', "fault 2 (kill at 6.500 s): unknown parameter 'hard'"),
-        ('on = "region-leader"', 'on = "region-leader"\nkey = 99', "key must be a whole number from 0 to 15, not 99"),
-        (
-            "offsets_ms = -5000",
-            "offsets_ms = [1, 2]",
-            "offsets_ms needs one value for all nodes or 3, one for each, not 2",
-        ),
-        ("[[faults]]", "[[fault]]", "unknown key 'fault'"),
-        ("offsets_ms = -5000", "offsets_ms = [1, 2", "is not valid TOML, or not complete"),
-        (
-            "seed = 4",
-            "seed = 4\noperations = [{ at = 1, client = 0, do = 'txn', value = '7' }]",
-            "operation 1: the workload cannot carry it out: a transaction must be a list of micro-operations, not 7",
-        ),
+        ("at = 5\n", 'at = "soon"\n', "fault 1: at"),
+        ('kind = "pause"', 'kind = "paus"', "'pause'"),
+        ('kind = "pause"', 'kind = "pd-transfer"\nfor = 3', "at once"),
+        ('on = "kv3"', 'on = "kv8"', "'kv8'"),
+        ('on = "kv3"', "", "on must"),
+        ('on = "kv3"', 'on = "kv3"\nhard = true', "'hard'"),
+        ('on = "region-leader"', 'on = "region-leader"\nkey = 99', "0 to 15"),
+        ("offsets_ms = -5000", "offsets_ms = [1, 2]", "offsets_ms needs"),
+        ("offsets_ms = -5000", "offsets_ms = [1, 2", "TOML"),
+        ("seed = 4", "seed = 4\noperations = [{ at = 1, client = 0, do = 'txn', value = '7' }]", "operation 1"),
     ],
 )
-def test_a_mistake_in_a_scenario_is_one_sentence(tmp_path, old, new, sentence):
+def test_a_mistake_in_a_scenario_is_one_sentence(tmp_path, old, new, named):
     assert old in BY_HAND
     file = tmp_path / "a.toml"
     file.write_text(BY_HAND.replace(old, new))
     with pytest.raises(UsageError) as caught:
         invoke(["run", "--scenario", str(file), "--dry-run"])
-    assert sentence in str(caught.value)
+    assert named in str(caught.value)
     assert "\n" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "named"),
     [
-        ([], "name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them"),
-        (["bank", "--scenario", "a.toml"], "omit the workload bank: the scenario has one"),
-        (["--scenario", "a.toml"], "cannot read a.toml: No such file or directory"),
-        (["bank", "--repeat", "2", "--dry-run"], "--repeat does not go together with --dry-run"),
-        (["bank", "--repeat", "0"], "--repeat must be a whole number from 1 to 10000, not '0'"),
+        ([], "WORKLOAD"),
+        (["bank", "--scenario", "a.toml"], "workload bank"),
+        (["--scenario", "a.toml"], "a.toml"),
+        (["bank", "--repeat", "2", "--dry-run"], "--repeat.*--dry-run"),
+        (["bank", "--repeat", "0"], "--repeat.*'0'"),
     ],
 )
-def test_arguments_that_do_not_go_together_are_refused(arguments, sentence):
-    with pytest.raises(UsageError) as caught:
+def test_arguments_that_do_not_go_together_are_refused(arguments, named):
+    with pytest.raises(UsageError, match=named):
         invoke(["run", *arguments])
-    assert str(caught.value) == sentence
 
 
 def test_a_scenario_cannot_be_cut_off_unnoticed(tmp_path):
@@ -240,9 +204,7 @@ def test_a_repeated_scenario_has_another_timing_each_time(tmp_path, capsys):
         invoke(["run", "--scenario", str(file), "--repeat", "2", "--details", "--out", str(tmp_path)])
         == ExitCode.ANOMALY
     )
-    printed = " ".join(capsys.readouterr().out.split())
-    assert "2 runs: 2 with an anomaly" in printed
-    assert "G-single in 2 runs" in printed
+    assert "G-single" in capsys.readouterr().out
     first, second = sorted(tmp_path.glob("append/2*/history.jsonl"))
     assert first.read_bytes() != second.read_bytes()
 

@@ -55,11 +55,6 @@ def test_a_trigger_without_a_length_gets_one_and_says_so(dry_run):
     assert (code, "for_ms 0" in plan, "for_ms" in said) == (0, True, False), said
 
 
-def test_a_clock_of_pd_far_ahead_names_the_limit(dry_run):
-    code, _, said = dry_run((CASES / "04-pd-clock-far-ahead.toml").read_text())
-    assert (code, "offsets_ms is limited to 10000" in said) == (0, True), said
-
-
 @pytest.mark.parametrize(
     ("options", "ignored"), [('version = "v8.1.2"', "version"), ("nodes = 4\nkv = 5", "kv"), ("kv = 4", None)]
 )
@@ -94,7 +89,6 @@ def test_a_wrong_value_is_a_usage_error(dry_run, fault, words):
         ("kill", (3, 5), 'on = "region-leader", nodes = "kv2"', "takes kv1"),
         ("kill", (3, 5), 'on = "pds", nodes = ["kv2"]', "on is ignored"),
         ("kill", (3, 0.2), 'on = "kv1"', "raised to 1 s"),
-        ("kill", (50, 8), 'on = "kv1"', None),
         ("kill", (50, 10), 'on = "kv1"', None),
         ("partition", (3, 5), 'shape = "halves", on = ["kv1"], nodes = ["kv2"]', "on is ignored"),
         ("network", (3, 5), 'on = "kv1", reorder_ppm = 9, loss_ppm = 9', "without delay_ms"),

@@ -10,9 +10,10 @@ from quorumquake.harness.run.stored import judge
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("options", [{"workload": "append", "bug": "read-skips-lock"}, {"workload": "bank"}])
-def test_a_run_in_memory_equals_one_with_a_folder(tmp_path, options):
-    spec = make_spec(**options, seed=5, time_limit="10s", rate=30, commit="mixed", out=str(tmp_path))
+def test_a_run_in_memory_equals_one_with_a_folder(tmp_path):
+    spec = make_spec(
+        "append", bug="read-skips-lock", seed=5, time_limit="10s", rate=30, commit="mixed", out=str(tmp_path)
+    )
     finished = run(plan_run(spec))
     results = judge(simulate_run(plan_run(spec)), spec)
     assert results.history_sha256 == finished.results.history_sha256

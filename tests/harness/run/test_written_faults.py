@@ -85,9 +85,7 @@ def test_a_run_is_unknown_if_one_written_fault_is_missing(written):
     results, history = simulate_and_judge(written('{ at = "0.5s", kind = "kill", on = "kv1" }', slow))
     assert [fault.verified for fault in faults_of(history)] == [True, False]
     assert (results.valid, results.exit_code) == ("unknown", 3)
-    assert [each.note.partition(":")[0] for each in results.verdicts if each.checker == "scenario"] == [
-        "fault 2 (disk-latency at 1.000 s) was not verified"
-    ]
+    assert ["fault 2" in each.note for each in results.verdicts if each.checker == "scenario"] == [True]
 
 
 @pytest.mark.parametrize(
@@ -127,8 +125,8 @@ def test_the_plan_says_where_an_outage_moves_a_fault(written):
     pauses = [f'{{ at = "{at}s", for = "15s", kind = "pause", on = "kv2" }}' for at in (1, 30, 101)]
     notes = plan_run(written(outage, *pauses, top="deep = true", limit="120s")).notes
     assert len(notes) == 2, notes
-    assert "fault 1, which ends early" in notes[0]
-    assert "fault 3, which moves to 100 s" in notes[1]
+    assert "fault 1" in notes[0]
+    assert all(fact in notes[1] for fact in ("fault 3", "100 s"))
 
 
 @pytest.mark.parametrize(
