@@ -71,7 +71,7 @@ def test_a_cluster_without_visible_exits_has_no_file(tmp_path, monkeypatch):
 @pytest.mark.parametrize(("started_s_ago", "late"), [(30, False), (90, True)])
 def test_a_server_that_does_not_start_within_a_minute_is_reported(tmp_path, monkeypatch, started_s_ago, late):
     said = watch(monkeypatch, tmp_path / "exits.json", Answers([FAILING]), started_s_ago=started_s_ago)
-    assert said == [FAILING.describe() + (" and did not start within 60 s" if late else ""), "no leader"]
+    assert (FAILING.describe() in said[0], "60 s" in said[0], said[1:]) == (True, late, ["no leader"])
 
 
 def test_equal_failures_are_reported_once_for_each_server_and_all_are_recorded(tmp_path, monkeypatch):

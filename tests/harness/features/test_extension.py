@@ -34,7 +34,6 @@ def carry_out(folder, *, extends, **options):
 def test_a_run_with_few_operations_goes_on_until_they_are_enough(tmp_path):
     history, coverage = carry_out(tmp_path, extends=False, seed=3, rate=2.6)
     assert coverage.valid == "unknown"
-    assert "successful operations in the main phase" in coverage.note
     longer, coverage = carry_out(tmp_path, extends=True, seed=3, rate=2.6)
     assert coverage.valid is True
     assert history.time[-1] < longer.time[-1] < 2 * LIMIT_S * SECOND

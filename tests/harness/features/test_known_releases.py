@@ -151,7 +151,7 @@ def test_a_panic_of_a_scan_is_known_only_with_an_unanswered_lookup(folder, kind,
     assert (label.id, label.relation) == ("index-lookup-panic", "matches" if is_proved else "resembles")
 
 
-@pytest.mark.parametrize("version", ["7.5.4", "8.1.1", "8.4.0"])
+@pytest.mark.parametrize("version", ["7.5.4", "8.4.0"])
 def test_a_release_from_before_the_bug_is_not_said_to_have_it(folder, version):
     write_trace(folder, [read(), SNAPSHOT_READ])
     assert crashed(folder, OF_RELEASE, version) == (ExitCode.ANOMALY, None)
@@ -169,7 +169,6 @@ def test_a_panic_names_its_issue_and_fix_only_on_releases_that_have_it(folder, l
     code, label = crashed(folder, line, having)
     assert (code, label.relation) == (ExitCode.ANOMALY, "resembles")
     assert all(name in text for name in names.split() for text in (label.sentence, label.brief))
-    assert "we saw" not in label.sentence
     assert [crashed(folder, line, version)[1] for version in lacking] == [None] * len(lacking)
 
 

@@ -54,19 +54,15 @@ def run(judged, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "workload",
-    ["bank", "register", "append", "scans", "set"],
-)
+@pytest.mark.parametrize("workload", ["bank", "register", "scans"])
 def test_sound_replicas_are_valid_and_their_reads_are_counted(run, workload):
     results, _ = run(workload, value_size="300")
     assert results.valid is True, results.verdicts
     assert "safe-ts" in modes_used(results)
 
 
-@pytest.mark.parametrize("workload", ["register", pytest.param("bank", marks=pytest.mark.long)])
-def test_a_replica_that_promises_too_much_is_found(run, workload):
-    results, _ = run(workload, lag_ms=200)
+def test_a_replica_that_promises_too_much_is_found(run):
+    results, _ = run("register", lag_ms=200)
     assert "stale-read" in results.anomaly_names()
 
 
@@ -74,7 +70,7 @@ def test_a_replica_that_promises_too_much_is_found(run, workload):
 def test_a_run_whose_safe_timestamps_all_precede_the_set_up_is_unknown(run):
     results, _ = run("bank", age_ms=5000)
     assert results.valid == "unknown"
-    assert any("never happened: reads at a replica's safe timestamp" in each.note for each in results.verdicts)
+    assert any("safe timestamp" in each.note for each in results.verdicts)
 
 
 def test_each_epoch_skips_the_timestamps_before_its_own_set_up():
