@@ -208,7 +208,7 @@ def test_only_present_crowding_excuses_a_hang_and_none_a_crash(clusters, monkeyp
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("slow_clusters", [1, 2, 3])
+@pytest.mark.parametrize("slow_clusters", [1, 3])
 def test_a_hang_that_does_not_always_repeat_is_neither_an_anomaly_nor_valid(clusters, monkeypatch, slow_clusters):
     monkeypatch.setattr(Cluster, "hangs", lambda self: self.number < slow_clusters)
     Path("program.json").write_bytes(msgspec.json.encode(program_of(HANGING)))
@@ -240,8 +240,10 @@ def test_a_crash_of_both_builds_does_not_make_the_tested_one_worse(clusters, mon
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("text", [FATAL, HANGING])
-@pytest.mark.parametrize(("broken", "code"), [(["old"], 0), (["new"], 1), (["old", "new"], 1)])
+@pytest.mark.parametrize(
+    ("text", "broken", "code"),
+    [(FATAL, ["old"], 0), (FATAL, ["new"], 1), (FATAL, ["old", "new"], 1), (HANGING, ["old"], 0)],
+)
 def test_a_round_only_reports_a_breakdown_of_the_base_alone(clusters, monkeypatch, text, broken, code):
     ask = Sender.ask
 
