@@ -20,6 +20,11 @@ class Panic(BaseException):
     """Not an Exception, like the panics of the Rust client."""
 
 
+def add_byte(folder, name):
+    with Path(folder, name).open("ab") as file:
+        file.write(b".")
+
+
 class Client:
     def __init__(self, store) -> None:
         self.store = store
@@ -62,8 +67,14 @@ class Client:
             os.close(os.open(value, os.O_CREAT))
         await asyncio.sleep(60)
 
-    async def leave(self, value):
-        await asyncio.sleep(value or 0)
+    async def wait(self, folder):
+        """Wait for the file ``go``. A byte in the files ``begun`` and ``ended`` tells the test how far this is."""
+        add_byte(folder, "begun")
+        while not os.access(Path(folder, "go"), os.F_OK):  # noqa: ASYNC110 (a file has no event)
+            await asyncio.sleep(0.01)
+        add_byte(folder, "ended")
+
+    async def leave(self, _value):
         os._exit(3)
 
     async def block(self, _value):
@@ -82,9 +93,9 @@ class Client:
     async def too_much(self, _value):
         return 2**70
 
-    async def commit(self, value):
+    async def commit(self, folder):
         self.store.before_commit()
-        await asyncio.sleep(value)
+        await self.wait(folder)
 
 
 class BadlyBehaved:

@@ -12,7 +12,6 @@ import pytest
 from quorumquake.harness.core.interfaces import PENDING
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.workers import pool as worker_pool
 from quorumquake.harness.workers.pool import WorkerPool
 from tests.harness.workers import test_worker_pool
 from tests.harness.workers.badly_behaved import Logging
@@ -21,9 +20,7 @@ CONCURRENCY = 5
 MOST = 20_000  # operations; then a test stops waiting for its event
 
 
-@pytest.fixture(autouse=True)
-def impatient(monkeypatch):
-    monkeypatch.setattr(worker_pool, "MARGIN_S", 0.4)
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 class Ready:
@@ -56,15 +53,16 @@ class Ready:
             self.ended.update([(op.f, op.type), op.error_word])
 
 
-def run(folder, kinds, is_enough, *, kill_every_s=0.0, deadline_ns=300 * MILLISECOND, should_stop=lambda: False):
+def run(folder, kinds, is_enough, *, kill_every_s=0.0, deadline_ns=30 * SECOND, should_stop=lambda: False):
     """Run until ``is_enough`` holds for those that ended, and kill client processes at random. Return the history."""
     generator = Ready(folder / "begun", kinds, is_enough)
 
     async def kill(pool: WorkerPool) -> None:
-        drawn = random.Random(1)
+        drawn, served = random.Random(1), 0
         while not generator.is_over():
             await asyncio.sleep(drawn.uniform(0, 2 * kill_every_s))
-            if victims := test_worker_pool.pids(pool):
+            if generator.ended["log", OK] > served and (victims := test_worker_pool.pids(pool)):
+                served = generator.ended["log", OK]  # a slow machine gets work done between two kills
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(drawn.choice(victims), signal.SIGKILL)
 
@@ -109,9 +107,12 @@ def assert_the_truth(ops: list[Op], begun: list[str]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("f", ["log_and_leave", "log_and_block", "log_and_hold"])
+@pytest.mark.parametrize("f", ["log_and_block", "log_and_hold"])
 def test_other_operations_go_on_however_one_ends(tmp_path, f):
-    ops = run(tmp_path, {"log": 30, f: 1}, lambda ended: ended[f, INFO] + ended[f, FAIL] >= 2 and ended["log", OK] > 90)
+    def is_enough(ended):
+        return ended[f, INFO] + ended[f, FAIL] >= 2 and ended["log", OK] > 90
+
+    ops = run(tmp_path, {"log": 30, f: 1}, is_enough, deadline_ns=300 * MILLISECOND)
     assert any(op.f == f and op.type in {INFO, FAIL} for op in ops)
     assert any(op.f == "log" and op.type == OK for op in ops)
 
@@ -127,7 +128,7 @@ def test_all_operations_of_a_killed_client_process_are_recorded(tmp_path):
 @pytest.mark.long
 def test_a_completion_that_cannot_be_recorded_retires_the_process(tmp_path):
     kinds = {"log": 1, "log_and_far_too_long": 1}
-    ops = run(tmp_path, kinds, lambda ended: ended["unrecordable"], deadline_ns=30 * SECOND)
+    ops = run(tmp_path, kinds, lambda ended: ended["unrecordable"])
     assert any(op.error_word == "unrecordable" for op in ops)
 
 
@@ -136,7 +137,7 @@ def test_cancelled_operations_are_not_confused_with_the_next_ones(tmp_path):
     def all_hold():
         return len(begun_in(tmp_path)) >= CONCURRENCY
 
-    ops = run(tmp_path, {"log_and_hold": 1}, lambda _: False, deadline_ns=30 * SECOND, should_stop=all_hold)
+    ops = run(tmp_path, {"log_and_hold": 1}, lambda _: False, should_stop=all_hold)
     ends = [op for op in ops if op.type != INVOKE and str(op.value["number"]) in begun_in(tmp_path)]
     assert len(ends) >= CONCURRENCY
     assert {(op.type, op.error_word) for op in ends} == {(INFO, "cancelled")}

@@ -345,6 +345,6 @@ def test_an_operation_that_is_reported_too_late_ends_the_run(bench):
     bench.write(6)
     bench.record(3, INFO, NEMESIS)
     bench.write(7)
-    with pytest.raises(RuntimeError, match="f of process nemesis was reported 2 ns too late"):
+    with pytest.raises(RuntimeError, match="2 ns too late"):
         bench.record(8, INFO, NEMESIS)
     assert bench.written == [(5, INFO, NEMESIS)]

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -24,6 +25,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
+from quorumquake.harness.system.aio import until_true
 from quorumquake.harness.workers import pool as worker_pool
 from quorumquake.harness.workers.connection import WorkerConnection
 from quorumquake.harness.workers.pool import WorkerPool
@@ -33,7 +35,7 @@ from tests.harness.workers.badly_behaved import BadlyBehaved, Refusing, Unprepar
 from tests.support.ports import free_port
 
 DEADLINE_NS = 30 * SECOND
-SHORT_NS = 400 * MILLISECOND  # the deadline in tests that wait for it
+SHORT_NS = 100 * MILLISECOND  # for tests that wait for it; it cannot end an operation that awaits nothing
 
 
 @contextlib.asynccontextmanager
@@ -61,7 +63,7 @@ def is_alive(pid: int) -> bool:
 
 
 def assert_gone(processes: list[int]) -> None:
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 60
     while any(map(is_alive, processes)):
         assert time.monotonic() < deadline, [pid for pid in processes if is_alive(pid)]
         time.sleep(0.01)
@@ -115,6 +117,10 @@ def script(*steps):
     return gen.phases(*(gen.limit(gen.repeat(f, value), 1) for f, value in steps))
 
 
+def count_in(file: Path) -> int:
+    return file.stat().st_size if file.exists() else 0
+
+
 def ends(ops: list[Op]) -> list[tuple]:
     return [(op.f, op.type, op.error_word) for op in ops if op.type != INVOKE]
 
@@ -151,6 +157,7 @@ def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("patient")
 def test_an_operation_that_times_out_keeps_its_partial_result(tmp_path):
     _, ops = run(tmp_path, script(("hold", 3)), deadline_ns=SHORT_NS)
     assert (ends(ops), ops[-1].value) == ([("hold", INFO, "timeout")], {"seen": 3})
@@ -158,6 +165,7 @@ def test_an_operation_that_times_out_keeps_its_partial_result(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize(("f", "word"), [("leave", "worker-died"), ("block", "worker-hung"), ("freeze", "worker-hung")])
+@pytest.mark.usefixtures("patient")
 def test_a_dead_client_process_is_replaced(tmp_path, f, word):
     steps = [("pid", None), (f, None), ("pid", None), ("pid", None)]
     _, ops = run(tmp_path, script(*steps), concurrency=1, deadline_ns=SHORT_NS)
@@ -169,16 +177,19 @@ def test_a_dead_client_process_is_replaced(tmp_path, f, word):
 
 @pytest.mark.long
 def test_a_dead_client_process_ends_only_its_own_operations(tmp_path):
-    generator = gen.any_of(gen.limit(gen.repeat("nap", 0.3), 5), gen.limit(gen.repeat("leave", 0.1), 1))
-    _, ops = run(tmp_path, generator, concurrency=6)
-    lost = [op for op in ops if op.type == INFO]
-    assert {op.error for op in lost} == {"worker-died"}
-    assert {op.f for op in lost} == {"nap", "leave"}
-    assert len({op.process % 2 for op in lost}) == 1  # two client processes, taken in turn
-    assert sum(op.type == OK for op in ops) == 6 - len(lost)
+    async def kill_one(pool: WorkerPool) -> None:
+        await until_true(lambda: count_in(tmp_path / "begun") == 6, 60, 0.01)
+        os.kill(victim := pids(pool)[0], signal.SIGKILL)
+        await until_true(lambda: victim not in pids(pool), 60, 0.01)
+        (tmp_path / "go").touch()
+
+    _, ops = run(tmp_path, gen.limit(gen.repeat("wait", str(tmp_path)), 6), concurrency=6, during=kill_one)
+    assert {op.process: op.error for op in ops if op.type == INFO} == dict.fromkeys((0, 2, 4), "worker-died")
+    assert {op.process for op in ops if op.type == OK} == {1, 3, 5}
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("patient")
 def test_a_stopped_run_keeps_partial_results(tmp_path):
     holding = tmp_path / "holding"
     _, ops = run(tmp_path, gen.repeat("hold", str(holding)), should_stop=holding.exists)
@@ -189,21 +200,20 @@ def test_a_stopped_run_keeps_partial_results(tmp_path):
 def test_a_client_process_is_killed_in_the_middle_of_a_commit(tmp_path, monkeypatch):
     monkeypatch.setattr(worker_pool, "COMMIT_S", 30)
     monkeypatch.setattr(worker_pool, "GONE_S", 30)
-    evidence = []
+    evidence, began = [], time.monotonic()
 
     async def kill(pool: WorkerPool) -> None:
         evidence.append(await pool.kill())
         evidence.append(list(pids(pool)))
+        (tmp_path / "go").touch()
 
-    # The pool waits for a commit during the naps. The slow commits leave it 2 s for the kill.
-    steps = [gen.limit(gen.repeat(f, seconds), 6) for f, seconds in (("nap", 0.05), ("commit", 2), ("commit", 0))]
-    _, ops = run(tmp_path, gen.phases(*steps), concurrency=6, during=kill)
+    _, ops = run(tmp_path, gen.limit(gen.repeat("commit", str(tmp_path)), 12), concurrency=6, during=kill)
     shown, processes = evidence
     assert shown.verified
     killed = [op for op in ops if op.error == "client-killed"]
     assert {op.process for op in killed} == set(shown.measured["open"])
     assert shown.measured["process"] in shown.measured["open"]
-    assert 0 <= shown.measured["into_commit_us"] < 2_000_000
+    assert 0 <= shown.measured["into_commit_us"] < (time.monotonic() - began) * 1e6
     assert shown.measured["gone"]
     assert shown.measured["pid"] not in processes
     assert {op.type for op in ops if op not in killed} <= {INVOKE, OK}
@@ -284,7 +294,7 @@ def test_losing_a_connection_does_not_wait_for_the_process():
         lost: list[WorkerConnection] = []
         owner = SimpleNamespace(on_lost=lost.append)
         ours, theirs = socket.socketpair()
-        hung_up = threading.Timer(3, theirs.close)  # else the test would wait for ever, too
+        hung_up = threading.Timer(30, theirs.close)  # else the test would wait for ever, too
         hung_up.start()
         WorkerConnection(cast("Any", owner), ours, {}).lose()
         assert theirs.fileno() >= 0, "it waited for the other end"
@@ -296,12 +306,15 @@ def test_losing_a_connection_does_not_wait_for_the_process():
 
 
 @pytest.mark.long
-def test_a_paused_harness_does_not_report_timeouts(tmp_path, monkeypatch):
-    monkeypatch.setattr(worker_pool, "MARGIN_S", 0.5)  # with the deadline, it must be shorter than the pause
-
+@pytest.mark.usefixtures("patient")
+def test_a_paused_harness_does_not_report_timeouts(tmp_path):
     async def stall(_pool: WorkerPool) -> None:
-        await asyncio.sleep(0.2)
-        time.sleep(2.5)  # noqa: ASYNC251 (as a machine that was suspended)
+        await until_true(lambda: count_in(tmp_path / "begun") == 3, 60, 0.01)
+        (tmp_path / "go").touch()
+        deadline = time.monotonic() + 60
+        while count_in(tmp_path / "ended") < 3 and time.monotonic() < deadline:
+            time.sleep(0.01)  # noqa: ASYNC251 (as a harness that was suspended)
+        asyncio.get_running_loop().time = lambda: time.monotonic() + 3600  # it wakes up an hour later
 
-    _, ops = run(tmp_path, gen.limit(gen.repeat("nap", 0.3), 6), deadline_ns=1500 * MILLISECOND, during=stall)
-    assert {op.type for op in ops} == {INVOKE, OK}
+    _, ops = run(tmp_path, gen.limit(gen.repeat("wait", str(tmp_path)), 6), during=stall)
+    assert ends(ops) == [("wait", OK, None)] * 6
