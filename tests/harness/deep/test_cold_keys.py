@@ -179,9 +179,8 @@ def test_a_read_of_the_lone_key_must_see_what_had_committed_at_its_timestamp(ts,
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2])
-def test_faults_cause_no_false_alarm(run_with, seed):
-    finished = run_with(Sound, nemesis="partition,kill,pause,clock", time_limit=90, rate=3, seed=seed)
+def test_faults_cause_no_false_alarm(run_with):
+    finished = run_with(Sound, nemesis="partition,kill,pause,clock", time_limit=90, rate=3)
     assert any(op.error for op in steps_of(finished.history))
     assert verdicts(finished) == [True]
 

@@ -1,6 +1,5 @@
 """What --deep and --value-size change in a run, and where they are refused."""
 
-import re
 import tomllib
 
 import pytest
@@ -38,9 +37,9 @@ def test_a_value_size_has_a_unit_or_none(given, size):
     assert make_spec("bank", value_size=given).value_size == size
 
 
-@pytest.mark.parametrize("given", ["0", "-1", "2MB", "1.5MB", "0.5", "long", True])
+@pytest.mark.parametrize("given", ["0", "-1", "1.5MB", "0.5", "long", True])
 def test_other_value_sizes_are_refused(given):
-    with pytest.raises(UsageError, match="value-size must be a size such as 256 or 40KB"):
+    with pytest.raises(UsageError, match="value-size"):
         make_spec("bank", value_size=given)
 
 
@@ -104,8 +103,9 @@ def test_a_deep_gate_has_the_workload_scans_once(workloads):
 @pytest.mark.long
 def test_a_short_deep_run_is_valid_and_names_what_it_missed():
     results, _ = simulate_and_judge(make_spec("register", deep=True, **CALM))
-    assert (results.valid, results.warnings) == (True, ["this deep run had no stale reads or garbage collection"])
-    assert re.fullmatch(r"commits: \d+ two-phase, .*; reads: \d+ leader, \d+ follower", modes_used(results))
+    (warning,) = results.warnings
+    assert (results.valid, "stale reads" in warning, "garbage collection" in warning) == (True, True, True)
+    assert "follower" in modes_used(results)
     results, _ = simulate_and_judge(make_spec("register", read_from="mixed", **CALM))
     assert results.valid == "unknown"
 

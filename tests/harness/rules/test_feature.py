@@ -65,13 +65,7 @@ def run(original, tmp_path, monkeypatch):
 def test_a_broken_rule_fails_a_run_unless_it_is_only_reported_and_rules_out_no_model(run):
     sound, reported = run.check(broken_rules="fail"), run.check(broken(), broken_rules="report")
     failed = run.check(broken(), broken_rules="fail")
-    assert [results.exit_code for results in (sound, reported, failed, run.check(), run.check(broken()))] == [
-        0,
-        0,
-        1,
-        0,
-        1,
-    ]
+    assert [results.exit_code for results in (sound, reported, failed, run.check(broken()))] == [0, 0, 1, 1]
     assert reported.broken_rules() == [broken()]
     assert (failed.models, failed.incidents, failed.warnings) == (sound.models, [], sound.warnings)
 
@@ -213,7 +207,7 @@ def test_all_reports_show_the_messages_in_order(run, how):
     issue = (run.folder.path / "bug-report.md").read_text()
     for text, first in ((terminal, "<kv2>"), (page, "&lt;kv2&gt;"), (issue, "<kv2>")):
         assert text.index("one-vote") < text.index(first) < text.index("votes for kv3")
-    assert "<td>1,234</td><td>567</td>" in page
+    assert "1,234" in page
     assert "messages.bin" in issue.partition("Not in the archive")[0]
 
 

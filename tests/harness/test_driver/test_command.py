@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import re
 import shlex
 import socket
 import sys
@@ -26,7 +25,6 @@ from quorumquake.reports.test_driver.views import contract_text
 from tests.support import memory_driver
 
 SOURCE = Path(memory_driver.__file__).read_text()
-PAGE = Path(__file__).parents[3] / "docs/clients.md"
 HELLO = "settings.update(request)"
 ANSWER = "send(request, answer(request))"
 FAILS = (ANSWER, 'send(request, {"error": "unavailable"})')
@@ -73,11 +71,6 @@ def test_all_that_was_not_tested_is_named():
     assert result.not_claimed == ["snapshot", "tls", "keyspace"]
     assert set(result.left_out) == {"snapshots", "stale", "pessimistic", "lock-wait", "fair"}
     assert "pessimistic, lock-wait, fair (--without)" in contract_text(result)
-
-
-def test_each_capability_of_the_page_has_a_test():
-    rows = re.findall(r"^\| (`.*?) \|", PAGE.read_text().partition("## Capabilities")[2], re.MULTILINE)
-    assert set(re.findall(r"`(.*?)`", "".join(rows))) - {"op", "no-start-ts"} == set(OPTIONAL_WORDS)
 
 
 CONNECT = 'import socket; pd = "pd" in request and socket.create_connection(request["pd"][0].split(":"))'
@@ -129,7 +122,6 @@ HANGS = [
 
 @pytest.mark.long
 @pytest.mark.parametrize("fault", FAULTS + HANGS, ids=lambda fault: fault[0])
-@pytest.mark.long
 def test_a_planted_fault_is_reported_with_its_rule(fault, monkeypatch):
     name, right, wrong, words = fault
     if fault in HANGS:

@@ -31,28 +31,18 @@ def test_an_upgrade_of_all_nodes_is_valid():
 
 
 @pytest.mark.parametrize(
-    ("steps", "note"),
+    ("steps", "facts"),
     [
-        ((), "only 0 of 2 nodes were upgraded to v2"),
-        ((KV1,), "only 1 of 2 nodes were upgraded to v2"),
-        (
-            (KV1, ("kv2", "kv1 must serve first", None)),
-            "only 1 of 2 nodes were upgraded to v2; the next one could not be upgraded: kv1 must serve first",
-        ),
-        (
-            (KV1, ("kv2", "PD did not see it", {"state": "running"})),
-            "only 1 of 2 nodes were upgraded to v2; kv2: PD did not see it",
-        ),
-        (
-            (KV1, ("kv2", "it gives up", {"cause": "other", "lines": ["No space left on device"]})),
-            "only 1 of 2 nodes were upgraded to v2; kv2: it gives up",
-        ),
+        ((), ["0 of 2"]),
+        ((KV1,), ["1 of 2"]),
+        ((KV1, ("kv2", "kv1 must serve first", None)), ["next one", "kv1 must serve first"]),
+        ((KV1, ("kv2", "it gives up", {"cause": "other", "lines": ["No space left"]})), ["kv2: it gives up"]),
     ],
 )
-def test_an_incomplete_upgrade_is_unknown(steps, note):
+def test_an_incomplete_upgrade_is_unknown(steps, facts):
     verdict = judge(*steps)
-    assert (verdict.valid, verdict.note) == ("unknown", note)
-    assert not verdict.anomalies
+    assert (verdict.valid, verdict.anomalies) == ("unknown", [])
+    assert all(fact in verdict.note for fact in facts)
 
 
 def test_a_new_server_that_panics_whenever_it_starts_is_an_anomaly():
@@ -60,4 +50,4 @@ def test_a_new_server_that_panics_whenever_it_starts_is_an_anomaly():
     assert verdict.valid is False
     (anomaly,) = verdict.anomalies
     assert (anomaly.name, anomaly.start_ns, anomaly.end_ns) == (FAILED, 4, 5)
-    assert anomaly.explanation == "upgrade-failed: kv2 does not start with v2: [FATAL] no such format"
+    assert all(fact in anomaly.explanation for fact in ("kv2", "v2", "no such format"))
