@@ -5,11 +5,8 @@
 
 from collections.abc import Sequence
 
-import numpy as np
-
 from quorumquake.checkers.bank.columns import BANK_ENCODER, READ_LATER
 from quorumquake.checkers.store.snapshots import Snapshots
-from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
@@ -30,11 +27,3 @@ def missing_checks(history: History, checkers: Sequence[Checker]) -> list[str]:
     return [
         f"An older version recorded this history. It did not note {lacks}, so the checks that need it were left out."
     ]
-
-
-def guessed_dues(starts: Longs, gaps: Longs, has_waited: Mask) -> Longs:
-    """Return planned starts for a run of 0.7.0 or older, which recorded none, as if its random gaps had been even."""
-    dues = starts.copy()
-    for at in (np.flatnonzero(has_waited[1:]) + 1).tolist():
-        dues[at] = min(max(dues[at - 1] + gaps[at], starts[at - 1]), starts[at])
-    return dues

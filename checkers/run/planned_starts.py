@@ -12,10 +12,9 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, f_code
-from quorumquake.checkers.older_histories import guessed_dues
 from quorumquake.checkers.run.coverage import begin_of_final_phase
 from quorumquake.checkers.run.stats import clients_work
-from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import DUE, HEAL_ALL, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -121,7 +120,7 @@ def _queue(history: History, invoked: Longs, busy: _Busy, pace: Pace, lane: Lane
     gaps = np.rint(SECOND / (rates * lane.factor)).clip(min=1).astype(np.int64)
     dues = np.array([_due_of(op, lane) for op in history.ops_at(invoked, shallow=True)])
     if (dues == _UNPLANNED).all():
-        dues = guessed_dues(starts, gaps, busy.between(starts - _AT_ONCE_NS, starts) > 0)
+        dues = _guessed_dues(starts, gaps, busy.between(starts - _AT_ONCE_NS, starts) > 0)
     is_planned = dues != _UNPLANNED
     waits = busy.between(dues, starts) * is_planned
     starts, gaps, dues = starts[is_planned], gaps[is_planned], dues[is_planned]
@@ -143,6 +142,14 @@ def _due_of(op: Op, lane: Lane) -> int:
     notes = op.value if lane.is_even else op.ext
     due = notes.get(DUE) if isinstance(notes, dict) else None
     return due if type(due) is int and 0 <= due <= op.time else _UNPLANNED
+
+
+def _guessed_dues(starts: Longs, gaps: Longs, has_waited: Mask) -> Longs:
+    """Return planned starts for a run of 0.7.0 or older, which recorded none, as if its random gaps had been even."""
+    dues = starts.copy()
+    for at in (np.flatnonzero(has_waited[1:]) + 1).tolist():
+        dues[at] = min(max(dues[at - 1] + gaps[at], starts[at - 1]), starts[at])
+    return dues
 
 
 def _due_between(rate: LoadRate, begin: int, end: int) -> float:
