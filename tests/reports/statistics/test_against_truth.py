@@ -66,9 +66,8 @@ class Truth:
                 due = op.value.get(DUE) if isinstance(op.value, dict) else None
                 due = self.dues.get((op.time, op.process)) if gap else due
                 is_answered = done.type == OK or (done.type == "fail" and done.error_word not in NO_ANSWER)
-                self.calls.append(
-                    Call(due, op.time, client._clock.now(), done.type == OK, is_answered, not op.is_uncounted)
-                )
+                is_counted = not (op.is_uncounted or op.is_between_epochs)  # these are the harness's own
+                self.calls.append(Call(due, op.time, client._clock.now(), done.type == OK, is_answered, is_counted))
             return done
 
         def stagger(generator, interval, name, **options):
