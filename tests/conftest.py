@@ -37,8 +37,9 @@ pytest_plugins = [
     "tests.support.virtual_clock",
 ]
 
-# Shells start background jobs with SIGINT ignored, and the programs that the tests interrupt would inherit this.
+# Background jobs ignore SIGINT, and under nohup SIGHUP. The programs that the tests interrupt would inherit this.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+signal.signal(signal.SIGHUP, signal.SIG_DFL)
 gc.set_threshold(10_000)  # new objects between two collections; most of them are freed without one
 os.environ["QUORUMQUAKE_NO_CROWDING_WATCH"] = "1"  # tests crowd each other, and their planted stalls must still count
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # in each process that a test starts, idle threads would spin
