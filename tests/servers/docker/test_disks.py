@@ -19,7 +19,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.registry import select
-from tests.support.docker.shell import QUICK, TWO_NODES, cleaning, wait_until
+from tests.support.docker.shell import LOAD, QUICK, SUBNET, TWO_NODES, cleaning, wait_until
 from tests.support.needs import need_disks
 
 pytestmark = pytest.mark.long
@@ -102,7 +102,7 @@ async def fill_without_a_fault(cluster):
 
 
 def test_faults_outlast_a_restart_and_another_process_heals_them(shell):
-    name = "disks"
+    name = "with-disks"
     up = shell.run("cluster", "up", "--name", name, "--disks", "--pd", "1", "--kv", "1", *QUICK, *shell.images)
     assert up.returncode == 0, up.stderr
 
@@ -168,7 +168,9 @@ def until_anomaly(shell, *words):
 def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(shell):
     (shell.folder / "kv.toml").write_text("[standin]\nsync-writes = false\n")
     fault = 'at = "3s", for = "1s", kind = "power-loss", on = "stores"'
-    until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *TWO_NODES)
+    # With a faster tick, the final reads after the loss got no answer, so no checker could call an element lost.
+    nodes = ("--pd", "1", "--kv", "1", "--subnet", SUBNET, *LOAD)
+    until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *nodes)
     assert any("lost" in name for verdict in shell.results()["verdicts"] for name in verdict.get("counts", ()))
 
     # The data on the disks was kept, and a cluster starts from it.
