@@ -39,6 +39,8 @@ def test_a_sound_recovery_is_valid_and_its_losses_are_figures(recorded, name, lo
     assert run.check() == VALID
     assert (run.row.lost.count, run.row.lost.money) == (lost, money)
     assert run.row.down.seconds.least <= down_s <= run.row.down.seconds.most < run.row.down.seconds.least + 7
+    start, stop = (next(op["time"] for op in run.ops if op["f"] == f) for f in ("start-disaster", "stop-disaster"))
+    assert run.row.lasted == pytest.approx((stop - start) / SECOND)
 
 
 @pytest.mark.long

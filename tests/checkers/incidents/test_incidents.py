@@ -77,6 +77,14 @@ def test_cases_that_are_far_apart_are_two_incidents(judged):
     assert [each.count for each in results.incidents] == [2, 1]
 
 
+def test_a_history_that_is_read_in_parts_has_the_incidents_of_distant_anomalies(judged, monkeypatch):
+    monkeypatch.setattr(diagnosis, "MOST_WEIGHT", 300)
+    calm = [read("z", [])] * 40
+    stale = {key: [append(key, 1), read(key, []), read(key, [1])] for key in "xy"}
+    incidents = judged([*stale["x"], *calm, *stale["y"], *calm], **STRICT).incidents
+    assert sorted((each.kind, each.keys) for each in incidents) == [("stale-reads", ["x"]), ("stale-reads", ["y"])]
+
+
 def test_a_value_that_was_written_twice_proves_nothing_about_its_writer(judged):
     results = judged([("write", 1), ("write", 1), ("write", 2), ("read", 1)])
     assert results.valid is False

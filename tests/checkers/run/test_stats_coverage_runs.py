@@ -209,6 +209,11 @@ def test_a_crashing_checker_is_unknown_and_the_others_run(bank, error):
     assert merge([*verdicts, Verdict("v", valid=False)]) is False
 
 
+def test_the_note_on_a_crash_has_the_message_of_the_error():
+    (verdict,) = run_checks([Crashing(ValueError("account 7 is odd"))], None, CheckContext())
+    assert "account 7 is odd" in verdict.note
+
+
 def test_an_interruption_is_not_caught(bank):
     with pytest.raises(KeyboardInterrupt):
         run_checks([Crashing(KeyboardInterrupt())], bank.history, CheckContext())

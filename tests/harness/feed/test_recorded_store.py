@@ -41,6 +41,16 @@ async def test_a_commit_has_its_writes_below_the_prefix_and_reads_lack_them(clus
 
 
 @on_cluster
+async def test_the_deletion_of_an_older_key_is_no_undone_insert(cluster):
+    store, entries = recorded(cluster.store("client"))
+    await write(store.inner, b"p/a")
+    txn = await store.begin("optimistic")
+    await txn.delete(b"p/a")
+    await txn.commit()
+    assert entries[0] == Attempt(txn.start_ts, {"a": ABSENT}, [])
+
+
+@on_cluster
 async def test_only_a_definite_error_is_an_outcome(cluster):
     for error, kinds in ((WriteConflict, [Attempt, Outcome]), (Undetermined, [Attempt])):
 

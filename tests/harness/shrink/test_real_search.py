@@ -5,8 +5,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.shrink.real.search import OVERHEAD_S, Repeat, Variant, VariantSearch
-from quorumquake.harness.shrink.real.suspicion import EARLIER, NEARBY, TOUCHED
+from quorumquake.harness.shrink.real.suspicion import EARLIER, NEARBY, TOUCHED, suspicion_of
 
 KINDS = [f"kind{number}" for number in range(24)]
 LENGTH_S = 150
@@ -114,3 +116,9 @@ def test_a_storm_shrinks_to_the_needed_steps_of_the_program_that_fails():
     search.run()
     assert search.best() == Variant(frozenset(), frozenset({("program", "split b; merge a b")}))
     assert len(search.fresh[search.best()]) == 5
+
+
+def test_the_fault_closest_to_the_finding_is_the_most_suspect():
+    faults = [InjectedFault(kind, 0, 9, True, True, [], {}, {}, True) for kind in ("clock", "kill", "pause")]
+    suspicion = suspicion_of(Anomaly("lost", [], "one is gone"), faults, ["pause", "kill"])
+    assert suspicion["pause"] > suspicion["kill"] > suspicion["clock"]

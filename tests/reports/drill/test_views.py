@@ -17,10 +17,12 @@ from quorumquake.harness.drill.parts import joined
 from quorumquake.harness.drill.result import with_repeats
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.records.drill.table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
+from quorumquake.harness.records.drill.table import DRILL_CHECKER, Aftermath, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
+from quorumquake.reports.drill.detail import detail_of
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share
+from quorumquake.reports.drill.lines import line_of
 from quorumquake.reports.drill.page import render_drill
 from quorumquake.reports.drill.plot import row_plot
 from quorumquake.reports.drill.result import LimitOutcome
@@ -254,3 +256,10 @@ def test_a_plot_shades_only_the_times_of_the_faults(monkeypatch, changes, bands)
     monkeypatch.setattr(plots, "figure_of", lambda _name, _title, _heights, draw, _width: draw(*axes))
     row_plot("pauses", row("pauses", lasted=50.0, **changes))
     assert [call.args for call in axes[0].axvspan.call_args_list] == bands
+
+
+def test_a_usual_row_does_not_link_to_the_run_of_a_disaster():
+    rows = {"disaster": row("majority-lost", aftermath=Aftermath("")), "usual": row()}
+    runs = [msgspec.structs.replace(repeat(own), folder=folder) for folder, own in rows.items()]
+    seed = joined(runs, [("majority-lost",), ("store-dies",)])
+    assert detail_of(1, line_of(rows["usual"]), [seed], has_plot=False).timeline.startswith("./usual/")

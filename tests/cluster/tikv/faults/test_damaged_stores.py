@@ -67,3 +67,10 @@ def test_files_are_deleted_only_when_pd_has_replaced_all_replicas(monkeypatch):
     assert not disk.files.wipe.called
     assert asyncio.run(files.discard_store("kv1")).measured["noticed"] == "[WARN] cannot read 7.sst"
     assert disk.files.wipe.called
+
+
+def test_a_store_without_the_files_to_damage_is_an_error_that_names_their_sort():
+    files, servers, _ = bed()
+    servers["kv1"].alone.return_value = []
+    with pytest.raises(EnvironmentFailure, match=r"kv1 .*\btable\b"):
+        asyncio.run(files.damage_files("kv1", FLIP))
