@@ -16,6 +16,7 @@ from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from typing import Any, Final, NoReturn
 
+import anyio.to_thread
 import time_machine
 
 from quorumquake.cluster.sim.node import EPOCH_NS
@@ -125,6 +126,7 @@ _FUNCTIONS: Final[tuple[tuple[Any, str, Callable[..., Any]], ...]] = (
 _ASYNC: Final = "FastAPI runs handlers, dependencies and background tasks in threads unless they are `async def`"
 _REFUSED: Final = (
     (threading.Thread, "start", "starts a thread", _ASYNC),
+    (anyio.to_thread, "run_sync", "starts a thread", _ASYNC),  # it may reuse an idle thread, and so start none
     (socket.socket, "connect", "opens a connection", "it can only use the Store from `quorumquake.connect`"),
     (socket.socket, "connect_ex", "opens a connection", "it can only use the Store from `quorumquake.connect`"),
 )

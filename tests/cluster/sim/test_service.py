@@ -5,6 +5,7 @@ import json
 import random
 import time
 
+import anyio.to_thread
 import pytest
 
 from quorumquake.cluster.http.service import NoAnswer, Request
@@ -128,6 +129,16 @@ def test_what_cannot_be_simulated_ends_the_run_with_a_sentence(path, reason):
         return await ask("GET", path)
 
     with pytest.raises(UsageError, match=reason):
+        run(ask_for)
+
+
+def test_a_handler_is_refused_also_if_an_idle_thread_could_run_it():
+    async def ask_for(ask, _):
+        async with asyncio.timeout(1):
+            return await ask("GET", "/in-a-thread")
+
+    asyncio.run(anyio.to_thread.run_sync(int))  # anyio keeps this thread for the next call
+    with pytest.raises(UsageError, match="starts a thread"):
         run(ask_for)
 
 
