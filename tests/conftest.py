@@ -100,7 +100,7 @@ def _own_receipts(tmp_path_factory):
 def _any_machine(request, monkeypatch):
     """A test without servers only plans runs on real clusters, and gets the same plans on every machine.
 
-    No engine answers, the client library is there, and clocks can be changed. tests/cluster/linux really tries that.
+    It finds no Docker engine, and assumes client-go. Only tests/cluster/linux really tries to change a clock.
     """
     if not request.node.get_closest_marker("servers"):
         monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")

@@ -2,8 +2,8 @@
 
 Under a fixed rate, an operation waits if all clients are busy, and the harness drops those that fall due meanwhile.
 Latencies that leave these out hide an outage: that is coordinated omission. Only time in which all clients waited for
-the cluster counts, so a slow harness adds nothing. An operation that began has its planned start in the history. The
-others fill the holes of that plan at even gaps.
+the cluster counts, so a slow harness adds nothing. An operation that began has its planned start in the history. Where
+the generator skipped a span of its plan, one operation never began for each mean gap in that span.
 """
 
 from collections.abc import Sequence
@@ -125,11 +125,11 @@ def _queue(history: History, invoked: Longs, busy: _Busy, pace: Pace, lane: Lane
     waits = busy.between(dues, starts) * is_planned
     starts, gaps, dues = starts[is_planned], gaps[is_planned], dues[is_planned]
 
-    # The plan has a hole for each start, and for the end of the load. A client became free at that time.
+    # A hole is a span that the plan skipped. It may be empty. Each start has one, and so has the end of the load.
     freed, gaps = np.append(starts, max(pace.limit_ns, int(starts[-1]))), np.append(gaps, gaps[-1])
-    if lane.is_even:  # the oldest operations were dropped, so the hole precedes the one that began
+    if lane.is_even:  # the generator drops the oldest operations, so the hole precedes the planned start
         begins, ends = np.append(0, dues), np.append(dues, freed[-1]) - gaps
-    else:  # the oldest began, and the plan went on at most one gap in the past
+    else:  # it begins the oldest operation, and then skips its plan until one gap before now
         begins, ends = np.append(dues, max(dues[-1], starts[-1] - gaps[-1])), freed - gaps
     begins = np.maximum(begins, pace.begin_ns - gaps)
     so_far = np.floor(np.cumsum(busy.between(begins, ends) / gaps) + _ROUNDING).astype(np.int64)

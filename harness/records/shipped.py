@@ -3,7 +3,7 @@
 import re
 import tomllib
 from collections.abc import Mapping, Sequence
-from functools import cache, lru_cache
+from functools import cache
 from pathlib import Path
 from typing import Final, Literal
 
@@ -154,7 +154,6 @@ def is_before(version: str, firsts: Sequence[str]) -> bool:
     return tested.numbers < first.numbers
 
 
-@lru_cache(maxsize=1024)  # the list of bugs compares the same few versions thousands of times
 def numbers_of(version: str) -> tuple[int, ...]:
     """Return the three numbers of a version; none for a word such as ``nightly``."""
     return tested.numbers if (tested := parse_version(version)) else ()

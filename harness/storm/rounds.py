@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import QUICK_TICK_MS
 from quorumquake.harness.core.op import STORM
-from quorumquake.harness.explore.rounds.choices import SMALL_LIMITS, beyond_driver, draw_options
+from quorumquake.harness.explore.rounds.choices import SMALL_LIMITS, OpenChoices, beyond_driver
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.ruled_out import WITH_SETTINGS
@@ -60,7 +60,7 @@ class Storms(DeepRun):
     def draw(self, turn: Turn) -> Recipe:
         """Draw the clients' options and the faults of whole stores. The seed of the run decides its programs."""
         seed = turn.stream.below(2**32)
-        drawn, _ = draw_options(turn.stream, STORM, turn.given, beyond_driver(turn.given), None)
+        drawn, _ = OpenChoices(STORM, turn.given, beyond_driver(turn.given)).draw(turn.stream, None)
         fixed: dict[str, Any] = _LIGHT | {"replicas": _REPLICAS[turn.drawn % len(_REPLICAS)]}
         options = {name: fixed.get(name, value) for name, value in drawn.items()}
         return Recipe(STORM, seed, _draw_nemeses(turn), options | {"record-messages": True}, theme=_THEME)

@@ -25,7 +25,7 @@ class Version(NamedTuple):
     has_patch: bool
 
 
-@functools.lru_cache
+@functools.lru_cache(maxsize=1024)  # the list of bugs compares the same few versions thousands of times
 def parse_version(text: str) -> Version | None:
     """Read a text that is only a version. None for a word such as ``nightly``, or one number such as a date."""
     found = _VERSION.fullmatch(text)

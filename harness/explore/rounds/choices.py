@@ -106,13 +106,6 @@ class OpenChoices:
         return options, draw_values(stream, self._of_workload, parent.workload_options if parent else {})
 
 
-def draw_options(
-    stream: Stream, workload: str, given: Mapping[str, Any], lacking: Sequence[Any], parent: Recipe | None
-) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Draw the options of a single round's run, and those of its workload."""
-    return OpenChoices(workload, given, lacking).draw(stream, parent)
-
-
 def draw_seed(stream: Stream, settings: Mapping[str, Any]) -> int:
     """Draw a seed for a round's run that gives the stores these settings."""
     while True:

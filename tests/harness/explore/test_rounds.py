@@ -346,7 +346,6 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
 )
 def test_wrong_input_is_refused_before_anything_starts(tmp_path, monkeypatch, words, named):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")  # a search that is not refused must pull no image
     (tmp_path / "old").mkdir()
     write_tally(tmp_path / "old", RoundsTally(1, None, {"nemesis": ("kill",), "staleness": 2.0}))
     (tmp_path / "newer").mkdir()

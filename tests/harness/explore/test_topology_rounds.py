@@ -23,7 +23,6 @@ EXAMPLES = Path(__file__).parents[3] / "examples"
 @pytest.fixture
 def given(tmp_path, monkeypatch):
     """Returns the options of a search with a changed example, whose file is then gone."""
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     engine = SimpleNamespace(close=list, call_blocking=lambda _: {}, api=SimpleNamespace(info=None))
     monkeypatch.setattr(survey, "Engine", lambda: engine)
 

@@ -109,7 +109,7 @@ class Moody:
     async def look(self) -> None:
         self.looks += 1
         if self.looks % 2:
-            raise ConnectionError("nobody answers")
+            raise ConnectionError("PD refused the connection")
 
     def leaders(self) -> dict[str, str]:
         return {"pd": f"pd{self.looks}"}
@@ -128,7 +128,7 @@ def test_errors_while_watching_do_not_end_the_run(tmp_path, place):
     assert moody.looks == 5
     assert len(warnings) == 1
     if place == "leaders.jsonl":
-        assert "nobody answers" in warnings[0]
+        assert "PD refused the connection" in warnings[0]
         assert (tmp_path / place).read_bytes().splitlines() == [
             b'{"time":1000000000,"what":"pd","node":"pd2"}',
             b'{"time":3000000000,"what":"pd","node":"pd4"}',

@@ -81,7 +81,6 @@ def test_the_steps_of_a_program_explain_private_images():
 
 @pytest.mark.parametrize(("comments", "is_inline"), [(0, True), (300, False)])
 def test_the_commands_find_the_scenario_and_a_short_one_is_inline(folder, tmp_path, monkeypatch, comments, is_inline):
-    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
     scenario = 'scenario = 1\nworkload = "bank"\ncluster = "docker"\nfaults = []\n'
     folder.scenario.write_text(scenario + "# a comment\n" * comments)
     edit_json(folder.spec, **IN_DOCKER, faults=[])

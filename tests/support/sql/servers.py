@@ -49,7 +49,7 @@ def query(url, *statements):
 class Server:
     """A server that runs during a ``with`` block. With ``tls`` it has a certificate for the name localhost.
 
-    Its files are in memory unless ``on_disk``. There MariaDB maps its log, and so loses nothing in a crash.
+    Its files are in memory unless ``on_disk``. In memory, MariaDB maps its log, so a crash loses nothing.
     """
 
     def __init__(self, *options, tls=False, on_disk=False):

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.rules.catalogue import OF_TRANSACTIONS
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.explore.rounds.choices import beyond_driver, draw_options, open_options
+from quorumquake.harness.explore.rounds.choices import OpenChoices, beyond_driver, open_options
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.harm import harm_in, new_rules
 from quorumquake.harness.explore.rounds.sort import Turn
@@ -89,7 +89,7 @@ def _exposed(parent: Recipe, exposure: Exposure, turn: Turn) -> Recipe:
     if not tally.workload and exposure.workload not in ("", workload, *lacking):
         workload = exposure.workload
         stream = Streams(tally.seed)("follow-up", tally.drawn + 1)
-        _, workload_options = draw_options(stream, workload, turn.given, lacking, None)
+        _, workload_options = OpenChoices(workload, turn.given, lacking).draw(stream, None)
     options = dict(parent.options)
     choices = open_options(workload, turn.given, lacking)
     if workload != parent.workload and "tick-ms" in options.keys() & choices.keys():

@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.explore.rounds.choices import BANK, WORKLOADS, beyond_driver, draw_options, draw_seed
+from quorumquake.harness.explore.rounds.choices import BANK, WORKLOADS, OpenChoices, beyond_driver, draw_seed
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.sort import Offer, Turn
@@ -126,9 +126,10 @@ class WithOutage(DeepRun):
         fixed = BANK if needs_bank(turn) else turn.tally.workload  # as the only sort, it gives the bank its share
         workload = fixed or stream.choice(turn.guide.untried(workloads) or workloads)
         seed = draw_seed(stream, OUTAGES[theme].settings)
+        choices = OpenChoices(workload, turn.given, lacking)
 
         def draw_candidate() -> Recipe:
-            options, workload_options = draw_options(stream, workload, turn.given, lacking, None)
+            options, workload_options = choices.draw(stream, None)
             options |= {option: value for option, value in _CLUSTER.items() if option in options}
             nemeses = (*_draw_earlier_nemeses(stream, turn.nemeses), OUTAGE)
             return Recipe(workload, seed, nemeses, options, workload_options, theme)

@@ -187,7 +187,6 @@ def test_a_key_that_names_an_outside_service_is_unset_and_not_quoted(tmp_path, r
 
 def test_a_dry_run_prints_the_changes(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
     files = ("--kv-config", str(CASES / "raft-log-on-another-disk.toml"), "--pd-config", str(ALL_PATHS["pd"]))
     words = ("run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "kill", "--dry-run", *files)
     assert invoke(list(words)) == 0
