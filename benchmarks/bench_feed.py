@@ -22,11 +22,12 @@ from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records import feed
+from quorumquake.harness.records.commits import END, Attempt, Began, Complete, Outcome, Read, Tick, brief
 from quorumquake.harness.records.feed import FEED
 
 KEYS = [f"{account:08}" for account in range(48)]
 IN_REGION = 6
-BORDERS = ["", *KEYS[IN_REGION::IN_REGION], feed.END]
+BORDERS = ["", *KEYS[IN_REGION::IN_REGION], END]
 REGIONS = len(BORDERS) - 1
 
 
@@ -34,7 +35,7 @@ def entries(transfers: int) -> Iterator[feed.Entry]:
     draw = random.Random(1)
     ts = 460_000_000_000_000_000
     balances = dict.fromkeys(KEYS, 100)
-    values = dict.fromkeys(KEYS, feed.brief(b'{"balance":100,"version":0}'))
+    values = dict.fromkeys(KEYS, brief(b'{"balance":100,"version":0}'))
     names = itertools.count()
     subscriptions = {}
 
@@ -49,7 +50,7 @@ def entries(transfers: int) -> Iterator[feed.Entry]:
         yield feed.Opened(name, BORDERS[region], BORDERS[region + 1], ts, region, "kv1")
         yield sent(region, [feed.Row("initialized")])
 
-    yield feed.Began(ts, values, "qq/")
+    yield Began(ts, values, "qq/")
     for region in range(REGIONS):
         yield from subscribe(region)
     for number in range(1, transfers + 1):
@@ -57,21 +58,21 @@ def entries(transfers: int) -> Iterator[feed.Entry]:
         pair = draw.sample(KEYS, 2)
         balances[pair[0]] -= 1
         balances[pair[1]] += 1
-        writes = {key: feed.brief(b'{"balance":%d,"version":%d}' % (balances[key], number)) for key in pair}
-        yield feed.Read(ts - 1, {key: values[key] for key in pair})
-        yield feed.Attempt(ts - 1, writes)
+        writes = {key: brief(b'{"balance":%d,"version":%d}' % (balances[key], number)) for key in pair}
+        yield Read(ts - 1, {key: values[key] for key in pair})
+        yield Attempt(ts - 1, writes)
         for key, value in writes.items():
             yield sent(int(key) // IN_REGION, [feed.Row("prewrite", key, ts - 1, value=value, old_value=values[key])])
             yield sent(int(key) // IN_REGION, [feed.Row("commit", key, ts - 1, ts)])
-        yield feed.Outcome(ts - 1, ts)
+        yield Outcome(ts - 1, ts)
         values |= writes
         if number % 5 == 0:
-            yield feed.Read(ts, values, "", feed.END)
+            yield Read(ts, values, "", END)
         if number % 1000 == 0 or number == transfers:
             yield from (sent(region, [], ts) for region in range(REGIONS))
-            yield feed.Tick(number * MILLISECOND, ts, is_main_phase=True)
+            yield Tick(number * MILLISECOND, ts, is_main_phase=True)
             yield from subscribe(draw.randrange(REGIONS))
-    yield feed.Complete()
+    yield Complete()
 
 
 def main(events: str = "1000000") -> None:

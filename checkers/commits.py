@@ -1,5 +1,6 @@
 """The ledger of the clients' commits, against which the change feed and the backups are judged."""
 
+import re
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Final
@@ -8,11 +9,12 @@ import msgspec
 
 from quorumquake.checkers.mentions import of_write
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.records.backups import Settled
-from quorumquake.harness.records.feed import ABSENT, Attempt, Outcome
+from quorumquake.harness.records.commits import ABSENT, Attempt, Outcome, Settled
 
 COMMIT_TS: Final = attrgetter("commit_ts")
 LAST_TS: Final = 1 << 64
+_POINTS: Final = 400  # of a curve in the report
+_BALANCE: Final = re.compile(r"'balance':(-?\d+),")  # at the head of an account's record
 
 
 class Write(msgspec.Struct, gc=False, eq=False):
@@ -140,3 +142,20 @@ class Commits:
             if start_ts <= ts and (txn.has_failed or 0 < txn.commit_ts <= ts):
                 del self.txns[start_ts]
         return writes
+
+
+def shown(value: str) -> str:
+    """Return a value of the record for a sentence."""
+    return "no value" if value == ABSENT else value
+
+
+def balance_in(value: str) -> int | None:
+    """Return the balance in the text of an account's record; None if it has none."""
+    return int(match[1]) if (match := _BALANCE.search(value)) else None
+
+
+def thinned(points: list[tuple[int, int]], usual: int) -> list[list[int]]:
+    """Return at most ``_POINTS`` points of a curve: of each stretch, the one that is furthest from the usual value."""
+    step = len(points) // _POINTS + 1
+    stretches = (points[first : first + step] for first in range(0, len(points), step))
+    return [list(max(stretch, key=lambda point: abs(point[1] - usual))) for stretch in stretches]

@@ -16,7 +16,7 @@ from quorumquake.cluster.api import Cluster, Store
 from quorumquake.cluster.api.store import CollectsGarbage
 from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunOptions, RunSpec
-from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
+from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Watcher, Workload
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.record import Record, Writer
@@ -357,7 +357,7 @@ class Feature:
     async def after_check(self, results: Results, history: History) -> None:
         """Save evidence from a real TiKV once the verdict is known. The servers still run, but the clients do not."""
 
-    # The check and the report.
+    # The check.
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         """Return the list of checkers for a history, with this feature's additions and removals."""
@@ -366,11 +366,6 @@ class Feature:
     def amend(self, results: Results, case: CheckCase) -> Results:
         """Return the results of a check with this feature's changes. The verdicts are merged afterwards."""
         return results
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        """Return this feature's sections of the HTML report. Runs for every report, since the spec may be missing."""
-        return []
 
 
 class Features:
@@ -406,11 +401,6 @@ class Features:
 def names_of(classes: Sequence[type[Feature]]) -> list[str]:
     """Return the names by which another process can import these classes."""
     return [f"{each.__module__}:{each.__qualname__}" for each in classes]
-
-
-def sections_of(classes: Sequence[type[Feature]]) -> Callable[[Results, RunFolder], list[Section]]:
-    """Return the function that gives what all these features add to a report."""
-    return lambda results, folder: [section for each in classes for section in each.sections(results, folder)]
 
 
 def wrapped_store(features: Sequence[Feature], store: Store, context: Callable[[int], Any] = lambda _: None) -> Store:

@@ -7,16 +7,15 @@ from typing import Any, Final
 from quorumquake.checkers.backups.copies import CopyCheck
 from quorumquake.checkers.backups.log import LogCheck
 from quorumquake.checkers.backups.versions import Versions
+from quorumquake.checkers.commits import balance_in, thinned
 from quorumquake.checkers.evidence import FoundAnomalies
-from quorumquake.checkers.feed.checker import thinned
-from quorumquake.checkers.feed.copy import balance_in
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.records import backups
-from quorumquake.harness.records.feed import Began, Complete, Stuck
+from quorumquake.harness.records.commits import Began, Complete, Stuck
 
 NAME: Final = "tikv-backups"
 _LISTED: Final = 20  # restores, failures, pauses and removals in the results

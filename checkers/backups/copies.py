@@ -7,15 +7,14 @@ from operator import xor
 
 from quorumquake.checkers.backups.log import keys_text
 from quorumquake.checkers.backups.versions import Versions
-from quorumquake.checkers.commits import Write
+from quorumquake.checkers.commits import Write, shown
 from quorumquake.checkers.evidence import FoundAnomalies
-from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.mentions import naming
 from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.text import count, instant, listed, printable
 from quorumquake.harness.records.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size
-from quorumquake.harness.records.feed import ABSENT
+from quorumquake.harness.records.commits import ABSENT
 
 
 class CopyCheck:

@@ -8,15 +8,14 @@ from operator import attrgetter
 from typing import Final
 
 from quorumquake.checkers.backups.versions import Versions
-from quorumquake.checkers.commits import COMMIT_TS, Write
+from quorumquake.checkers.commits import COMMIT_TS, Write, shown
 from quorumquake.checkers.evidence import FoundAnomalies
-from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.mentions import of_write
 from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.records.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited
-from quorumquake.harness.records.feed import ABSENT, END, Tick
+from quorumquake.harness.records.commits import ABSENT, END, Tick
 
 MISSING: Final = "log-backup-missing-write"
 # The kinds of this anomaly. ``ANNOUNCED`` has two timestamps: the checkpoint, and the commit_ts of the first missing

@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write
-from quorumquake.harness.records.backups import Entry, Flushed, Settled, StoredRow
-from quorumquake.harness.records.feed import ABSENT, Attempt, Began, Outcome
+from quorumquake.harness.records.backups import Entry, Flushed, StoredRow
+from quorumquake.harness.records.commits import ABSENT, Attempt, Began, Outcome, Settled
 
 
 class Versions:

@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from typing import Any, Final, cast
 
-from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write
+from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write, thinned
 from quorumquake.checkers.feed.copy import Copy
 from quorumquake.checkers.feed.deliveries import Deliveries, report_missing
 from quorumquake.checkers.feed.findings import Findings
@@ -24,11 +24,11 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records import feed
+from quorumquake.harness.records.commits import Attempt, Began, Complete, Outcome, Read, SafePoint, Stuck, Tick
 from quorumquake.harness.system.tuning import no_garbage_collection
 
 NAME: Final = "change-feed"
 KEPT_NS: Final = 60 * SECOND  # three times as long as an operation may take
-POINTS: Final = 400  # of a curve in the report
 _NO_COMMIT: Final = "no transaction committed, so the change feed had nothing to send"
 _TOO_LATE: Final = "the change feed did not advance before the main phase ended"
 _TOO_LITTLE: Final = (_NO_COMMIT, _TOO_LATE)
@@ -86,14 +86,14 @@ class _Reading:
         self._bank_total = bank_total
         self._commits = Commits()
         self._deliveries = Deliveries(self._commits, self.found)
-        self._copy = Copy(feed.Began(LAST_TS, {}, ""), self.found, None)  # until the first snapshot, it takes nothing
+        self._copy = Copy(Began(LAST_TS, {}, ""), self.found, None)  # until the first snapshot, it takes nothing
         self._progress = Progress(0)
         self._open: dict[int, Subscription] = {}
         self._closed: list[Subscription] = []  # those that have resolved a timestamp which is not judged yet
         self._safe_point = 0
         self._events = 0
         self._resolved: deque[tuple[int, int]] = deque()  # the time, and the lowest resolved timestamp then
-        self._unresolved: deque[feed.Tick] = deque()
+        self._unresolved: deque[Tick] = deque()
         self._lags: list[tuple[int, int]] = []
         self._advanced_under_load = False
         self._is_complete = False
@@ -102,33 +102,33 @@ class _Reading:
 
     def read(self, entries: Iterable[feed.Entry]) -> None:
         handlers: dict[type, Callable[[Any], None]] = {
-            feed.Attempt: self._attempt,
-            feed.Outcome: self._deliveries.conclude,
-            feed.Read: self._read,
-            feed.SafePoint: self._raise_safe_point,
-            feed.Began: self._begin,
+            Attempt: self._attempt,
+            Outcome: self._deliveries.conclude,
+            Read: self._read,
+            SafePoint: self._raise_safe_point,
+            Began: self._begin,
             feed.Opened: self._subscribe,
             feed.Received: self._receive,
             feed.Closed: self._close,
-            feed.Tick: self._tick,
-            feed.Stuck: self._give_up,
-            feed.Complete: self._complete,
+            Tick: self._tick,
+            Stuck: self._give_up,
+            Complete: self._complete,
         }
         for entry in entries:
             handlers[type(entry)](entry)
 
-    def _begin(self, began: feed.Began) -> None:
+    def _begin(self, began: Began) -> None:
         self._commits.first_ts = began.ts
         self._copy = Copy(began, self.found, self._bank_total)
         self._progress = Progress(began.ts)
         if began.ts < self._safe_point:
             raise _Unusable(f"the safe point {self._safe_point} has passed the first snapshot")
 
-    def _attempt(self, attempt: feed.Attempt) -> None:
+    def _attempt(self, attempt: Attempt) -> None:
         if not self._commits.attempt(attempt):
             raise _Unusable(f"two transactions have the start_ts {attempt.start_ts}")
 
-    def _read(self, read: feed.Read) -> None:
+    def _read(self, read: Read) -> None:
         if read.ts >= self._safe_point:
             self._copy.add_read(read, self._commits.now_ns)
 
@@ -138,7 +138,7 @@ class _Reading:
         source = self._open[opened.subscription] = Subscription(opened)
         self._end_if_collected(source)
 
-    def _raise_safe_point(self, point: feed.SafePoint) -> None:
+    def _raise_safe_point(self, point: SafePoint) -> None:
         self._safe_point = max(self._safe_point, point.ts)
         for source in list(self._open.values()):
             self._end_if_collected(source)
@@ -176,13 +176,13 @@ class _Reading:
             if not opened.is_late and not self._progress.advance(opened, source.position):
                 self.doubt = self.doubt or f"the record of the change feed has a gap before the checkpoint of {source}"
 
-    def _give_up(self, stuck: feed.Stuck) -> None:
+    def _give_up(self, stuck: Stuck) -> None:
         self.doubt = self.doubt or stuck.sentence
 
-    def _complete(self, _: feed.Complete) -> None:
+    def _complete(self, _: Complete) -> None:
         self._is_complete = True
 
-    def _tick(self, tick: feed.Tick) -> None:
+    def _tick(self, tick: Tick) -> None:
         now = self._commits.now_ns = tick.time_ns
         self._progress.join_equal_parts()
         resolved_ts, _ = self._progress.lowest()
@@ -255,10 +255,3 @@ class _Reading:
 
 def _all_arrived(commits: int) -> str:
     return f"the change feed delivered {commits:,} of {count(commits, 'commit')}"
-
-
-def thinned(points: list[tuple[int, int]], usual: int) -> list[list[int]]:
-    """Return at most ``POINTS`` points of a curve: of each stretch, the one that is furthest from the usual value."""
-    step = len(points) // POINTS + 1
-    stretches = (points[first : first + step] for first in range(0, len(points), step))
-    return [list(max(stretch, key=lambda point: abs(point[1] - usual))) for stretch in stretches]

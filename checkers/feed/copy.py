@@ -1,20 +1,18 @@
 """Applies the feed to a copy in the order of timestamps, and compares it with the snapshots that the run read."""
 
-import re
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
-from quorumquake.checkers.commits import COMMIT_TS, Write
+from quorumquake.checkers.commits import COMMIT_TS, Write, balance_in, shown
 from quorumquake.checkers.feed.deliveries import check_old_value, origin_of
-from quorumquake.checkers.feed.findings import Findings, shown
+from quorumquake.checkers.feed.findings import Findings
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.records.feed import ABSENT, Began, Read, Row
-
-_BALANCE: Final = re.compile(r"'balance':(-?\d+),")  # at the head of an account's record
+from quorumquake.harness.records.commits import ABSENT, Began, Read
+from quorumquake.harness.records.feed import Row
 
 
 class _Look(msgspec.Struct, gc=False):
@@ -23,11 +21,6 @@ class _Look(msgspec.Struct, gc=False):
     commit_ts: int
     time_ns: int
     read: Read | None = None
-
-
-def balance_in(value: str) -> int | None:
-    """Return the balance in the text of an account's record; None if it has none."""
-    return int(match[1]) if (match := _BALANCE.search(value)) else None
 
 
 class Money:

@@ -4,12 +4,13 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-from quorumquake.checkers.commits import COMMIT_TS, Commits, Write
-from quorumquake.checkers.feed.findings import Findings, shown
+from quorumquake.checkers.commits import COMMIT_TS, Commits, Write, shown
+from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Subscription
 from quorumquake.checkers.mentions import naming, of_write
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.records.feed import ABSENT, Outcome, Row
+from quorumquake.harness.records.commits import ABSENT, Outcome
+from quorumquake.harness.records.feed import Row
 
 
 class Deliveries:

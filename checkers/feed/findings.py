@@ -6,12 +6,6 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import INVOKE
 from quorumquake.harness.history.history import History
-from quorumquake.harness.records.feed import ABSENT
-
-
-def shown(value: str) -> str:
-    """Return a value of the record for a sentence."""
-    return "no value" if value == ABSENT else value
 
 
 class Findings(FoundAnomalies):

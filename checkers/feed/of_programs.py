@@ -5,9 +5,10 @@ from collections.abc import Iterator, Sequence
 from quorumquake.checkers.feed.checker import anomalies_in
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records import feed
+from quorumquake.harness.records.commits import END, Attempt, Began, Outcome, Read
 from quorumquake.harness.records.fuzz.steps import INITIAL, FeedStream, StepOutcome
 
-Told = Sequence[feed.Attempt | feed.Outcome]
+Told = Sequence[Attempt | Outcome]
 
 
 def judge_streams(key: str, streams: Sequence[FeedStream], commits: Told, closing: StepOutcome) -> Iterator[Anomaly]:
@@ -21,9 +22,9 @@ def judge_streams(key: str, streams: Sequence[FeedStream], commits: Told, closin
     """
     for number, stream in enumerate(streams, start=1):
         entries: list[feed.Entry] = [
-            feed.Began(stream.checkpoint, {key: INITIAL[key]}, ""),
+            Began(stream.checkpoint, {key: INITIAL[key]}, ""),
             *commits,
-            feed.Opened(number, "", feed.END, stream.checkpoint, stream.region, f"store {stream.store}"),
+            feed.Opened(number, "", END, stream.checkpoint, stream.region, f"store {stream.store}"),
         ]
         for place, event in enumerate(stream.events):
             if event.kind == "resolved":
@@ -32,5 +33,5 @@ def judge_streams(key: str, streams: Sequence[FeedStream], commits: Told, closin
                 row = feed.Row(event.kind, key, event.start_ts, event.ts, event.is_delete, event.value, event.old_value)
                 entries.append(feed.Received(number, place, [row]))
         if closing.status == "ok":
-            entries.append(feed.Read(closing.ts, {key: dict(closing.values)[key]}))
+            entries.append(Read(closing.ts, {key: dict(closing.values)[key]}))
         yield from anomalies_in(entries)

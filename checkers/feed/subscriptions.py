@@ -3,7 +3,8 @@
 from bisect import bisect_right
 
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.records.feed import END, Opened, Row
+from quorumquake.harness.records.commits import END
+from quorumquake.harness.records.feed import Opened, Row
 
 
 class Subscription:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from quorumquake.harness.records.feed import Attempt, Outcome
+from quorumquake.harness.records.commits import Attempt, Outcome
 from quorumquake.harness.records.fuzz.steps import (
     ABSENT,
     READS,

@@ -26,7 +26,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.records.costs import COSTS, CostEntry, Costs, Group, GroupCost, group_name
 from quorumquake.harness.records.drill.entries import DRILL, Ended, Started
 from quorumquake.harness.records.drill.table import Row, Service
-from quorumquake.harness.records.lab import Rate
+from quorumquake.harness.records.orders import Rate
 
 _CUT_SHORT: Final = "The lab ended before the cluster had recovered, so the figures may be too low."
 

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.costs import Group
-from quorumquake.harness.records.lab import Rate
+from quorumquake.harness.records.orders import Rate
 
 CALM_NS: Final = 15 * SECOND  # it leaves 10 s, the shortest baseline of a drill
 _WARM_UP_NS: Final = 4 * SECOND  # new clients connect, and fill their caches of regions

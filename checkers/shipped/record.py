@@ -1,20 +1,19 @@
 """The parts of a run's record from which the proofs of the shipped findings argue."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import NamedTuple
 
 from quorumquake.checkers.register.raw import FOUND, READS
-from quorumquake.checkers.shipped.feed_index import FeedIndex
 from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.op import ATTEMPTS, FAIL, OK, Op
-from quorumquake.harness.core.record import UnusableRecord
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.records.feed import FEED
 
 
 @dataclass
@@ -48,14 +47,6 @@ class RunRecord:
         return RequestTrace(self.folder) if self.folder else None
 
     @cached_property
-    def feed(self) -> FeedIndex | None:
-        """The record of the change feed; None if it is missing or damaged."""
-        try:
-            return FeedIndex(FEED.read(self.folder))
-        except UnusableRecord:
-            return None
-
-    @cached_property
     def faults(self) -> list[InjectedFault]:
         """The faults of the history."""
         return faults_of(self.history)
@@ -78,6 +69,18 @@ class RunRecord:
     def completion(self, invoked: int) -> Op:
         """Return the completion of the operation at this position, or its invocation if it is still open."""
         return self.history.op(max(int(self.history.pair[invoked]), invoked))
+
+
+class Proof(NamedTuple):
+    """How a run shows that an anomaly is a shipped finding.
+
+    Attributes:
+        holds: whether the record proves the finding's cause.
+        sign: a part of the symptom that ``findings.toml`` cannot express. It proves nothing.
+    """
+
+    holds: Callable[[Anomaly, RunRecord], bool]
+    sign: Callable[[Anomaly, RunRecord], bool] = lambda _anomaly, _record: True
 
 
 def was_refused_in_retry(call: Op, end: Op) -> bool:

@@ -3,27 +3,21 @@
 An anomaly with the symptom of a finding resembles it. It matches only if the record proves the cause.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from functools import cache
 from typing import Final
 
 from msgspec.structs import replace
 
 from quorumquake.checkers.register.raw import DENIED_SWAP
-from quorumquake.checkers.shipped.dropped_task import announced_for_dropped_task
-from quorumquake.checkers.shipped.log_backup import (
-    announced_retried_flush,
-    committed_behind_queued_flush,
-    flushed_without_timestamp,
-    overwrote_flush_without_timestamp,
-)
 from quorumquake.checkers.shipped.panics import (
     asked_for_destroyed_replica,
     lost_read_index,
     polled_ended_scan,
     wrote_snapshot_to_full_disk,
 )
-from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
-from quorumquake.checkers.shipped.stale_old_value import sent_cached_value_in_run
+from quorumquake.checkers.shipped.record import Proof, RunRecord, was_refused_in_retry
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.core.broken_rule import FORGOTTEN_LOCK, BrokenRule
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US, transactions_in
@@ -49,7 +43,7 @@ def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Reco
     similar = [each for each in shipped_findings().values() if _has_symptom(anomaly, record, each)]
     for finding in similar:
         is_our_source = finding.component != "client-go" or not record.has_other_library
-        if is_our_source and finding.id in _PROOFS and _PROOFS[finding.id](anomaly, record):
+        if is_our_source and (proof := _all_proofs().get(finding.id)) and proof.holds(anomaly, record):
             then = replace(finding, fixed_in=fixes.get(finding.id, finding.fixed_in))
             if label := then.match(record.versions[finding.component]):
                 return label
@@ -73,12 +67,12 @@ def may_be_known(anomaly: Anomaly, record: RunRecord) -> bool:
 
 def acceptable_findings() -> dict[str, tuple[str, ...]]:
     """Return the ids of the findings that a run can match, each with the versions that have its fix."""
-    return {name: shipped_findings()[name].fixed_in for name in _PROOFS}
+    return {name: shipped_findings()[name].fixed_in for name in _all_proofs()}
 
 
 def acceptable_anomalies() -> frozenset[str]:
     """Return the names of the anomalies that can match a finding."""
-    symptoms = (shipped_findings()[name].symptom for name in _PROOFS)
+    symptoms = (shipped_findings()[name].symptom for name in _all_proofs())
     return frozenset(name for symptom in symptoms if symptom for name in symptom.anomalies)
 
 
@@ -92,7 +86,7 @@ def _has_symptom(anomaly: Anomaly, record: RunRecord, finding: ShippedFinding) -
         return False
     if symptom.fault and not any(symptom.fault in f"{each.kind} {each.plan}" for each in record.faults):
         return False
-    if finding.id in _SIGNS and not _SIGNS[finding.id](anomaly, record):
+    if (proof := _all_proofs().get(finding.id)) and not proof.sign(anomaly, record):
         return False
     facts = anomaly.about
     quoted = " ".join([facts.message, *(anomaly.lines or ())])
@@ -178,23 +172,24 @@ def _prewrites_behind(broken: BrokenRule, record: RunRecord) -> list[TracedReque
     return [each for each in requests if each.type == "Prewrite"]
 
 
-# The parts of symptoms that the list cannot express. They prove nothing.
-_SIGNS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {"overwritten-log-metadata": flushed_without_timestamp}
-_PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
-    FORGOTTEN_LOCK: _forgot_lock,
-    "pd-manifest-lost": _lost_manifest_with_power,
-    "pipelined-false-failure": _denied_pipelined_commit_at_deadline,
-    "repeated-raw-write": _resent_raw_write,
-    "stale-command-false-failure": _denied_commit_after_stale_command,
-    "index-lookup-panic": polled_ended_scan,
-    "read-index-panic": lost_read_index,
-    "full-disk-snapshot-panic": wrote_snapshot_to_full_disk,
-    "safe-ts-of-destroyed-peer": asked_for_destroyed_replica,
-    "feed-stale-old-value": sent_cached_value_in_run,
-    "early-log-checkpoint": announced_retried_flush,
-    "queued-flush": committed_behind_queued_flush,
-    "checkpoint-of-dropped-task": announced_for_dropped_task,
-    "overwritten-log-metadata": overwrote_flush_without_timestamp,
-    "early-sync": _declared_sync_with_gap,
-    _UNPROTECTED: _rolled_back_optimistic_primary,
-}
+_PROOFS: Final = frozendict(
+    {
+        FORGOTTEN_LOCK: Proof(_forgot_lock),
+        "pd-manifest-lost": Proof(_lost_manifest_with_power),
+        "pipelined-false-failure": Proof(_denied_pipelined_commit_at_deadline),
+        "repeated-raw-write": Proof(_resent_raw_write),
+        "stale-command-false-failure": Proof(_denied_commit_after_stale_command),
+        "index-lookup-panic": Proof(polled_ended_scan),
+        "read-index-panic": Proof(lost_read_index),
+        "full-disk-snapshot-panic": Proof(wrote_snapshot_to_full_disk),
+        "safe-ts-of-destroyed-peer": Proof(asked_for_destroyed_replica),
+        "early-sync": Proof(_declared_sync_with_gap),
+        _UNPROTECTED: Proof(_rolled_back_optimistic_primary),
+    }
+)
+
+
+@cache
+def _all_proofs() -> dict[str, Proof]:
+    """Return the proofs above and those of the capabilities, by the id of their finding."""
+    return {name: proof for proofs in (_PROOFS, *declared("proofs")) for name, proof in proofs.items()}

@@ -2,69 +2,21 @@
 
 Each link is needed. A pessimistic lock of the writer saw that very value. Another transaction then committed the key.
 The writer locked the key again where the subscription could not see it, so nothing replaced the entry of the cache.
+This is the proof for a program; ``feed/`` has that for a run.
 """
 
-from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.commits import COMMIT_TS
 from quorumquake.checkers.fuzz.program_replay import ProgramTxn, replay
 from quorumquake.checkers.fuzz.programs import judge
-from quorumquake.checkers.shipped.feed_index import SentRow, Version
-from quorumquake.checkers.shipped.record import RunRecord
-from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.harness.records.fuzz.steps import INITIAL, FeedEvent, FeedStream, StepOutcome, Trace
 
 WRONG_OLD_VALUE: Final = "feed-wrong-old-value"
 
-# After an error of the region, or without an answer, the store may have filled its cache before the proposal failed.
-_FILLS_NO_CACHE: Final = ("NotSent", "Locked", "Conflict", "Deadlock", "AlreadyExist")
 _TAKEN: Final = ("accepted", "unknown")
-
-
-def sent_cached_value_in_run(anomaly: Anomaly, record: RunRecord) -> bool:
-    """Return whether the trace of requests explains each row that has a wrong old value for the anomaly's write."""
-    facts = anomaly.about
-    if not (facts.stored_keys and facts.transactions and facts.timestamps and record.trace and record.feed):
-        return False
-    key, start_ts = facts.stored_keys[0], facts.transactions[0]
-    locks = [
-        each
-        for each in record.trace.of_transactions([start_ts])
-        if each.type == "PessimisticLock" and each.touches(record.feed.stored(key))
-        if each.answer is None or each.answer.error not in _FILLS_NO_CACHE
-    ]
-    earlier = _before(record.feed.versions(key), facts.timestamps[0])
-    wrong = [row for row in record.feed.rows(key, start_ts) if row.old_value != earlier[-1].value]
-    return bool(wrong) and all(
-        _locks_explain(row, locks, earlier, record.addresses.get(row.store, (row.store,))) for row in wrong
-    )
-
-
-def _before(versions: Sequence[Version], commit_ts: int) -> Sequence[Version]:
-    return versions[: bisect_left(versions, commit_ts, key=COMMIT_TS)]
-
-
-def _locks_explain(
-    row: SentRow, locks: Sequence[TracedRequest], earlier: Sequence[Version], addresses: Sequence[str]
-) -> bool:
-    cached = [each.sent for each in locks if each.store in addresses and row.old_value in _seen_by(each, earlier)]
-    unobserved = (each for each in locks if each.store not in addresses or each.sent < row.subscribed_ns)
-    return bool(cached) and any(
-        each.sent > cached[0] and earlier[-1].value in _seen_by(each, earlier) for each in unobserved
-    )
-
-
-def _seen_by(lock: TracedRequest, versions: Sequence[Version]) -> list[str]:
-    """Return the values that a lock may have found. A fair one reads the newest, and only its answer says which."""
-    is_granted = lock.answer is not None and not lock.answer.error
-    ts = max(lock.for_update_ts, lock.answer.commit_ts if lock.answer else 0)
-    current = len(_before(versions, ts + 1)) - 1
-    return [each.value for each in versions[current : None if "fair" in lock.modes and not is_granted else current + 1]]
 
 
 def sent_cached_values_in_program(trace: Trace) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, Protocol
 
-from quorumquake.harness.records.feed import RowKind
+from quorumquake.harness.records.commits import RowKind
 
 
 class FeedRow(NamedTuple):

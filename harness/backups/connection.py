@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from quorumquake.harness.commit_record.record import FeedRecord, Pairs
+from quorumquake.harness.commit_record.record import CommitRecord, Pairs
 from quorumquake.harness.records.backups import View, crc64, value_text
-from quorumquake.harness.records.feed import HEAD
+from quorumquake.harness.records.commits import HEAD
 
 if TYPE_CHECKING:  # a check loads no client
     from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, Digest, OfRange
@@ -32,7 +32,7 @@ def succeeded(reply: BackupReply) -> BackupReply:
     return reply
 
 
-class BackupRecord(FeedRecord):
+class BackupRecord(CommitRecord):
     """Gives each value the CRC from which the checker derives TiKV's checksums."""
 
     def values(self, pairs: Pairs) -> dict[str, str]:

@@ -15,7 +15,7 @@ from quorumquake.harness.backups.restores import RESTORED, Restores
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.records.feed import Began, Complete, Stuck, Tick
+from quorumquake.harness.records.commits import Began, Complete, Stuck, Tick
 from quorumquake.harness.system.aio import retry
 from quorumquake.nemesis.churn import attempt
 

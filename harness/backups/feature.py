@@ -14,17 +14,16 @@ from quorumquake.harness.backups.coordinator import Coordinator
 from quorumquake.harness.backups.open_commits import OpenCommits
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.store import Recording
+from quorumquake.harness.config.capabilities.backups import BackupOptions
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Checker, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase, ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.backups import BACKUPS
-from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.bound import MARGIN
 from quorumquake.nemesis.storage_faults import StorageFault
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
@@ -49,16 +48,17 @@ class Backups(RecordsCommits):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.backups or spec.no_log_backup
+        options = BackupOptions.of(spec)
+        return options.backups or options.no_log_backup
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
-        return AddedFaults((StorageFault.kind,) if options.backups else ())
+        return AddedFaults((StorageFault.kind,) if BackupOptions.of(options).backups else ())
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
         settings = {"--backups needs these values instead of any others": lambda _: dict(_SETTINGS)}
-        return ServerNeeds(settings, (Setup.BACKUP_FOLDER,)) if options.backups else ServerNeeds()
+        return ServerNeeds(settings, (Setup.BACKUP_FOLDER,)) if BackupOptions.of(options).backups else ServerNeeds()
 
     def notes(self) -> list[str]:
         return backup_bug_notes(self.spec.releases)
@@ -66,7 +66,7 @@ class Backups(RecordsCommits):
     def refuse(self, workload: Workload) -> None:
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
 
-        if not self.spec.backups:
+        if not BackupOptions.of(self.spec).backups:
             raise UsageError("--no-log-backup needs --backups")
         super().refuse(workload)
         if self.spec.docker is None:
@@ -99,7 +99,7 @@ class Backups(RecordsCommits):
                     self._connection, commits, streams, run.cluster.faults, upgrades=facilities.upgrades is not None
                 )
                 try:
-                    await self._coordinator.begin(has_log=not self.spec.no_log_backup)
+                    await self._coordinator.begin(has_log=not BackupOptions.of(self.spec).no_log_backup)
                     yield
                 finally:
                     self._coordinator.close()
@@ -121,14 +121,12 @@ class Backups(RecordsCommits):
         assert self._coordinator is not None
         return self._coordinator.finish()
 
-    # The check and the report.
+    # The check.
 
     def judges(self, case: CheckCase) -> list[Checker]:
         is_bank = traits_of(case.workload).kind is BANK
-        return [BackupChecker(BACKUPS.read(case.folder), is_bank=is_bank, has_log=not self.spec.no_log_backup)]
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.backups.section import backup_sections  # noqa: PLC0415 (slow, and a check does not need it)
-
-        return backup_sections(results)
+        return [
+            BackupChecker(
+                BACKUPS.read(case.folder), is_bank=is_bank, has_log=not BackupOptions.of(self.spec).no_log_backup
+            )
+        ]

@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import Final
 
 from quorumquake.harness.backups.connection import Connection, succeeded
-from quorumquake.harness.records.backups import BACKUPS, Settled
-from quorumquake.harness.records.feed import Attempt, Outcome
+from quorumquake.harness.records.backups import BACKUPS
+from quorumquake.harness.records.commits import Attempt, Outcome, Settled
 
 _OF_COMMITS: Final = (b'["attempt",', b'["outcome",')
 _SETTLE_S: Final = 10.0

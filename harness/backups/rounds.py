@@ -6,6 +6,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.harness.config.capabilities.backups import BackupOptions
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.explore.rounds.choices import BANK, WORKLOADS
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.order import RoundOrder
@@ -23,6 +25,7 @@ class WithBackups(DeepRun):
     """A guided round in which TiKV also backs up and restores the keys."""
 
     name = title = _BACKUPS
+    rank = 6
     theme_phrase = ""
     shortest_s = 60  # for a backup, an increment and a restore
     overhead_s = 55  # the last restore waits for a flush
@@ -34,6 +37,10 @@ class WithBackups(DeepRun):
             return Offer()
         reason = self.why_not_planned(replace(sample, recipe=Recipe(BANK, 0, (StorageFault.kind,), _ON)))
         return Offer(notes=(f"no round has backups: {reason}",)) if reason else Offer((_BACKUPS,))
+
+    def nemeses_for_all(self, spec: RunSpec) -> tuple[str, ...]:
+        """Let the faults of all rounds hit the storage if all have backups."""
+        return (StorageFault.kind,) if BackupOptions.of(spec).backups else ()
 
     def can_draw(self, turn: Turn) -> bool:
         """Offer a round unless the user has chosen the load."""

@@ -17,7 +17,7 @@ from quorumquake.harness.check.parts import check_epoch
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, describe
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Features, names_of, sections_of
+from quorumquake.harness.feature import Features, names_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.records.results import Results
@@ -155,7 +155,7 @@ def _do(folder: RunFolder, features: Sequence[str], job: EpochJob) -> EpochOutco
         epoch.compress()
         checked.save(epoch)
         if checked.results.valid is False and len(list(folder.epochs.glob(f"*/{REPORT}"))) < REPORTED:
-            write_epoch_report(epoch, checked.results, history, sections_of(check.features.catalogue))
+            write_epoch_report(epoch, checked.results, history)
     return _outcome(checked.results, history.n)
 
 

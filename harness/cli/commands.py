@@ -32,12 +32,7 @@ from quorumquake.harness.cli.run_printing import (
     run_and_print,
 )
 from quorumquake.harness.cli.run_reports import report_epoch, report_run
-from quorumquake.harness.config.command_options import (
-    DETAILED_OUTPUT,
-    ONLY_FOR_REAL_RUNS,
-    HistoryOptions,
-    output_of,
-)
+from quorumquake.harness.config.command_options import DETAILED_OUTPUT, ONLY_FOR_REAL_RUNS, HistoryOptions, output_of
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.options import (
     CERTIFICATES,

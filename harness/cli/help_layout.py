@@ -208,7 +208,7 @@ class CommandGroup(Command, click.Group):
         _write_paragraph(formatter, f"`{context.command_path} COMMAND -h` explains a command.")
 
     def _write_commands(self, formatter: click.HelpFormatter, heading: str, names: Sequence[str]) -> None:
-        rows = [(name, summary_of(self.commands[name])) for name in names]
+        rows = [(name, summary_of(self.commands[name])) for name in names if name in self.commands]
         _write_rows(formatter, heading, rows, max(map(len, self.commands)))
 
 

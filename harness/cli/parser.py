@@ -26,8 +26,8 @@ from quorumquake.harness.cli.click_options import (
 )
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
-from quorumquake.harness.cli.lab_parser import lab
 from quorumquake.harness.cli.setup_parser import build_client, doctor, hosts, keys, new
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
     BINARIES,
@@ -47,7 +47,6 @@ from quorumquake.harness.config.command_options import (
     OF_RULES,
     OF_TABLES,
     ONLY_FOR_REAL_RUNS,
-    ONLY_IN_LAB,
     ONLY_IN_ROUNDS,
     TEST_DRIVER,
     WATCH,
@@ -68,6 +67,7 @@ from quorumquake.harness.config.options import (
     LABELS,
     OUT,
     OUTPUT,
+    RESERVED,
     RUN,
     SERVERS,
     TRACES,
@@ -78,7 +78,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
 VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
 
-_OF_RUN: Final = {name: option for name, option in RUN.items() if name not in ONLY_IN_LAB}
+_OF_RUN: Final = {name: option for name, option in RUN.items() if name not in RESERVED}
 _CREDENTIALS_OF_RUN: Final = {name: option.with_default("that of the run") for name, option in CREDENTIALS.items()}
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
 _OF_RELEASE: Final = {
@@ -218,7 +218,6 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
             help="Faults beside the programs: partition, kill, pause, slow-threads, settings. [default: none]",
         ),
         "broken-rules": replace(RUN["broken-rules"], help="Whether a lost lock is only reported, or fails the search."),
-        "change-feed": replace(RUN["change-feed"], help="Let the programs follow and check TiKV's change feed."),
     },
     {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
     ACCESS,
@@ -546,7 +545,7 @@ def list_(**options: Any) -> ExitCode:
     return load("cli.commands").list_(**options)
 
 
-for command in (lab, new, doctor, build_client, hosts, keys, cluster):
+for command in (*declared("commands"), new, doctor, build_client, hosts, keys, cluster):
     cli.add_command(command)
 
 

@@ -10,6 +10,7 @@ from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import (
@@ -23,8 +24,6 @@ from quorumquake.harness.core.errors import (
 )
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.feature import sections_of
-from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -34,7 +33,6 @@ from quorumquake.harness.run.stored import check_of, check_under, saved_terms, w
 from quorumquake.harness.stored.own_code import UnnamedWorkload
 from quorumquake.harness.stored.records import lost_records
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
-from quorumquake.reports.lab.screen import costs_screen
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.run.screen import run_screen
@@ -132,7 +130,7 @@ def report_epochs(folder: RunFolder) -> None:
         if (checked := Checked.saved(epoch)) and (source := epoch.open()).size:
             is_unnamed = isinstance(spec.workload, UnnamedWorkload)
             history = History.load(source, None if is_unnamed else check_of(spec).workload.encoder())
-            write_epoch_report(epoch, checked.results, history, sections_of(FEATURES))
+            write_epoch_report(epoch, checked.results, history)
 
 
 def unchecked(folder: RunFolder) -> Results | None:
@@ -177,7 +175,7 @@ def run_output(
     spec = spec or read_spec(folder)
     seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
     options = spec.replay_options()
-    costs = costs_screen(results, is_simulated=spec.simulated)
+    added = "".join(screen(results) for screen in declared("screens"))
     if not output.details:
         screen = run_screen(
             results,
@@ -188,7 +186,7 @@ def run_output(
             untested=untested,
             is_report_stale=is_report_stale,
         )
-        return screen + costs
+        return screen + added
     leaders = read_leaders(folder)
     text = run_text(results, seen, leaders=leaders, report=report, run=folder.path, replay_options=options, story=story)
-    return text.rstrip("\n") + costs if costs else text
+    return text.rstrip("\n") + added if added else text

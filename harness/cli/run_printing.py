@@ -8,9 +8,7 @@ from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults
 from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.cli.run_checks import run_output
-from quorumquake.harness.config.command_options import (
-    DetailedOutput,
-)
+from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.text import count
 from quorumquake.harness.run.clusters import settings_of
@@ -68,7 +66,7 @@ def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
     faults = planned_faults(spec.nemesis, details=output.details)
     if plan.schedule.drill:
         faults = f"a drill of {count(len(plan.schedule.drill.rows), 'failure')}"
-    if spec.lab:
+    if spec.has_ordered_faults:
         faults = "faults by your orders"
     if kubernetes := facilities_of(plan.cluster).kubernetes:
         say(kubernetes.whereabouts())

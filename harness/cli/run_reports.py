@@ -10,8 +10,6 @@ from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, rep
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import upper_first
-from quorumquake.harness.feature import sections_of
-from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -62,4 +60,4 @@ def report_epoch(epoch: EpochFolder, deadline: float) -> Path:
         results, history = checked.results, History.load(epoch.open())
     else:
         results, history = check_one_epoch(epoch, Terms(), deadline)
-    return write_epoch_report(epoch, results, history, sections_of(FEATURES))
+    return write_epoch_report(epoch, results, history)

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, cast
 
 from quorumquake.cluster.api import Store
-from quorumquake.harness.commit_record.record import FeedRecord
+from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.commit_record.store import RecordedStore, Recording
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -30,7 +30,7 @@ class RecordsCommits(RecordedCheck):
         record_class: writes the entries.
     """
 
-    record_class: ClassVar[type[FeedRecord]] = FeedRecord
+    record_class: ClassVar[type[CommitRecord]] = CommitRecord
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)

@@ -3,12 +3,12 @@
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from quorumquake.harness.records.feed import END, Read, brief, key_text
+from quorumquake.harness.records.commits import END, Read, brief, key_text
 
 Pairs = Iterable[tuple[bytes, bytes | None]]
 
 
-class FeedRecord:
+class CommitRecord:
     """The record of the keys ``prefix <= key < end``. The prefix ends with a slash.
 
     ``add`` appends an entry, or raises OSError.

@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import Aborted, RefusedByServer, StoreError
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.harness.commit_record.record import FeedRecord
+from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.core.op import WEAK_READS
-from quorumquake.harness.records.feed import Attempt, Outcome, SafePoint
+from quorumquake.harness.records.commits import Attempt, Outcome, SafePoint
 
 MOST_KEYS: Final = 256  # recorded for one transaction or snapshot; some workloads read all they wrote, again and again
 
@@ -17,7 +17,7 @@ MOST_KEYS: Final = 256  # recorded for one transaction or snapshot; some workloa
 class Recording(NamedTuple):
     """Where an operation records, from which timestamp on, and the highest safe point that it may set."""
 
-    record: FeedRecord
+    record: CommitRecord
     began_ts: int
     garbage_limit: int
 

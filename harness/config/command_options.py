@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from quorumquake.harness.config.image_names import BUILD
 from quorumquake.harness.config.option_table import (
+    DOCKER,
     Group,
     check_option,
     docker_option,
@@ -32,7 +33,18 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
-from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, HOSTS, KUBERNETES, LABELS, RUN, SERVERS, Output
+from quorumquake.harness.config.options import (
+    ACCESS,
+    ADVISORY,
+    CLIENT,
+    HOSTS,
+    KUBERNETES,
+    LABELS,
+    RUN,
+    SEARCHED,
+    SERVERS,
+    Output,
+)
 
 MOST_REPEATS: Final = 100  # of a drill
 GUARDS: Final = {"raw-cluster": RUN["raw-cluster"]}
@@ -200,6 +212,7 @@ class FuzzOptions(DetailedOutput):
         name="with",
     )
     extremes: bool = load_option(False, FLAG, "Give half of the programs extreme arguments, such as long or many keys.")
+    change_feed: bool = check_option(False, FLAG, "Let the programs follow and check TiKV's change feed.")
     requests: bool = load_option(False, FLAG, "Send single requests with chosen timestamps, without client-go.")
     against: str = load_option(
         "",
@@ -247,27 +260,6 @@ OF_DRILLS_RUNS: Final = (
 )
 PAGE: Final = options_of(PageOptions)
 WATCH: Final = {name: PAGE[name] for name in ("watch", "port")}
-LAB_PAGE: Final = {name: PAGE[name] for name in ("port", "metrics")}
-ONLY_IN_LAB: Final = ("max-rate", "speed")
-# What plans faults in advance, and what is for Kubernetes or for other systems.
-NOT_IN_LAB: Final = frozenset(
-    (
-        *("nemesis-interval", "drill", "failure-time", "two-sites", "upgrade-to", *OF_DISASTERS, *KUBERNETES),
-        *("isolation", "reader", "steady", "target", "mapping", "trace-url"),
-    )
-)
-OF_LAB: Final = {name: each for name, each in (RUN | SERVERS).items() if name not in NOT_IN_LAB} | {
-    "cluster": replace(
-        RUN["cluster"],
-        type=RUN["cluster"].type._replace(metavar="sim|docker[:NAME]|pd://HOST:PORT"),
-        help="The cluster: simulated, in Docker, or running at pd://.",
-    ),
-    "nemesis": replace(
-        RUN["nemesis"], help="Also prepare these faults, which change settings. With --hosts: all that you allow."
-    ),
-    "time-limit": replace(RUN["time-limit"], help="How long the lab can last, by the cluster's clock. [default: 4h]"),
-    "rate": replace(RUN["rate"], help="Operations per second at first; for payments, the same as --payments."),
-}
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 FUZZ: Final = options_of(FuzzOptions)
@@ -282,20 +274,25 @@ OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules
 ONLY_IN_ROUNDS: Final = (
     {
         name: RUN[name]
-        for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data", "backups")
+        for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
     }
+    | {name: option for name, option in SEARCHED.items() if option.needs == DOCKER}
     | OF_RULES
     | OF_LOCKSTEP
     | ADVISORY
     | SERVERS
 )
-FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
-    name: RUN[name]
-    for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")
-}
+FIXED_IN_ROUNDS: Final = (
+    ONLY_IN_ROUNDS
+    | SEARCHED
+    | {
+        name: RUN[name]
+        for name in ("nemesis", "locks", "commit", "read-from", "staleness", "concurrency", "workload-opt")
+    }
+)
 DRAWN_IN_SIMULATION: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
-FIXED_IN_SIMULATION: Final = {
-    name: RUN[name] for name in ("nemesis", *DRAWN_IN_SIMULATION, "change-feed", "bug", "workload-opt")
+FIXED_IN_SIMULATION: Final = {name: RUN[name] for name in ("nemesis", *DRAWN_IN_SIMULATION, "bug", "workload-opt")} | {
+    name: option for name, option in SEARCHED.items() if name not in ONLY_IN_ROUNDS
 }
 SHRINK: Final = options_of(ShrinkOptions)
 ONLY_FOR_REAL_RUNS: Final = (
@@ -304,8 +301,8 @@ ONLY_FOR_REAL_RUNS: Final = (
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
 FIXED_IN_FUZZ: Final = {
     **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
-    **{name: RUN[name] for name in ("nemesis", "broken-rules", "change-feed")},
-    **{name: FUZZ[name] for name in ("with", "without", "extremes", "requests", "against", "changes")},
+    **{name: RUN[name] for name in ("nemesis", "broken-rules")},
+    **{name: FUZZ[name] for name in ("with", "without", "extremes", "change-feed", "requests", "against", "changes")},
     **SERVERS,
 }
 TEST_DRIVER: Final = options_of(DriverTestOptions)

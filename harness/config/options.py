@@ -4,13 +4,14 @@ import dataclasses
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, cast
 
 import msgspec
 
+from quorumquake.harness.config.capabilities import CAPABILITIES
+from quorumquake.harness.config.capabilities.declaration import OptionGroup
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
 from quorumquake.harness.config.docker_options import DockerOptions, set_option
-from quorumquake.harness.config.image_names import image_tag
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.config.option_table import (
     DOCKER,
@@ -40,16 +41,13 @@ from quorumquake.harness.config.option_types import (
     KEY_FILE,
     MIXED,
     NAMES,
-    NONE,
     PAIRS,
-    PRELUDE,
     RATE,
     READER,
     REPORT_OR_FAIL,
     ROUND_TRIPS,
     TARGET,
     TRACE_URL,
-    VALUE_SIZE,
     ZONES,
     choice,
     number,
@@ -60,12 +58,17 @@ from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp, RateChange
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.records.drill.written import WrittenRow
+
+_GROUPS: Final = tuple(declaration.options for declaration in CAPABILITIES.values() if declaration.options)
+# A type checker does not see the fields of the groups, so it reports code that reads one without naming its group.
+_AllGroups = cast("type[OptionGroup]", type("_AllGroups", _GROUPS, {}))
 
 
 @dataclass(frozen=True, kw_only=True)
-class RunOptions:
+class RunOptions(_AllGroups):
     """What the user can ask of a run: the workload and the options. A scenario adds its faults and operations.
+
+    It inherits the options that the capabilities declare.
 
     Attributes:
         library: what the driver says of itself; None for tikv-client and the pinned client-go. ``client`` is
@@ -77,9 +80,6 @@ class RunOptions:
         ends_with_faults: whether the main phase ends soon after the last of them, and the time limit only bounds it.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
         rates: the changes of ``first_rate``, in the order of time.
-        rows: the rows of a drill that come from the user's scenarios. ``drill`` has their names, too.
-        lab: whether a user orders the faults during the run; see ``harness.lab.plan``.
-        live: whether the run writes snapshots for the live page. It changes nothing else, and is not stored.
     """
 
     workload: str
@@ -105,35 +105,6 @@ class RunOptions:
     lease_step_s: float = fault_option(
         "60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0
     )
-    drill: tuple[str, ...] | None = fault_option(
-        None,
-        NAMES,
-        "Failures to measure in turn with the workload payments, or all; they replace --time-limit. `quorumquake drill`"
-        " sets it.",
-        off=None,
-    )
-    failure_time_s: float | None = fault_option(
-        None, DURATION, "How long each failure of a drill lasts. [default: long enough for its failover]", off=None
-    )
-    two_sites: bool = fault_option(
-        False, FLAG, "Give the cluster two sites with DR Auto-Sync, where your files set none.", needs=DOCKER, off=False
-    )
-    link_down_s: float | None = fault_option(
-        None, DURATION, "How long the link is down before a disaster. [default: 6s]", needs=DOCKER, off=None
-    )
-    prelude: tuple[str, ...] | None = fault_option(
-        None, PRELUDE, "Steps before a disaster; see 'Choose the moment' in the manual.", needs=DOCKER, off=None
-    )
-    flashback: str | None = fault_option(
-        None,
-        choice("survivors", "pd"),
-        "Whose safe timestamp majority-lost returns to; that of PD is harmful. [default: survivors]",
-        needs=DOCKER,
-        off=None,
-    )
-    short_timers: bool = fault_option(
-        False, FLAG, "Shorten the timers that a disaster and its recovery wait for.", needs=DOCKER, off=False
-    )
     time_limit_s: float = load_option(
         "60s",
         DURATION,
@@ -154,12 +125,6 @@ class RunOptions:
         "Payments that are due each second in the workload payments, whatever the cluster does."
         " [default: 20, which a drill lowers until its baseline is clean]",
         off=None,
-    )
-    max_rate: float | None = load_option(
-        None, number("N", 1, 1000), "Highest rate that you can order in a lab. [default: twice the first]", off=None
-    )
-    speed: float | None = cluster_option(
-        None, number("N", 1, 10_000), "Simulated seconds of a lab in one real second. [default: 1]", needs=SIM, off=None
     )
     seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
     timing: int = cluster_option(
@@ -261,63 +226,11 @@ class RunOptions:
         off="leader",
     )
     staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
-    deep: bool = load_option(
-        False,
-        FLAG,
-        "Reach compactions, snapshots and garbage collection within minutes: use tiny buffers, long values, and mixed "
-        "lock, commit and read modes.",
-        off=False,
-    )
-    vary_settings: bool = cluster_option(
-        False,
-        FLAG,
-        "Draw settings of TiKV from the seed; see 'Deep runs' in the manual.",
-        needs=DOCKER,
-        off=False,
-    )
-    value_size: str = load_option(
-        "", VALUE_SIZE, "Pad values to this size. With mixed, many have about 255 bytes, and some up to 100 KB.", off=""
-    )
     steady: bool = load_option(
         False, FLAG, "Run append and rw-register on SQL without pauses and short-lived keys.", needs=SQL, off=False
     )
     readback: float = check_option(
         0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
-    )
-    change_feed: bool = check_option(
-        False, FLAG, "Follow TiKV's change feed, and check it against what the clients wrote and read.", off=False
-    )
-    backups: bool = check_option(
-        False,
-        FLAG,
-        "Let TiKV back up, restore and ingest keys during the run, and check the results. Needs root.",
-        needs=DOCKER,
-        off=False,
-    )
-    no_log_backup: bool = check_option(
-        False, FLAG, "With --backups: restore only full and incremental backups.", needs=DOCKER, off=False
-    )
-    probes: bool = check_option(
-        False, FLAG, "Probe each region beside the workload, and report one that stops serving.", off=False
-    )
-    record_messages: bool = check_option(
-        False,
-        FLAG,
-        "Record the messages between the stores and check their rules, also without --nemesis raft.",
-        needs=DOCKER,
-        off=False,
-    )
-    broken_rules: str | None = check_option(
-        None,
-        REPORT_OR_FAIL,
-        "Whether a broken rule in the messages between the stores fails the run. [default: unless it is a known bug]",
-        off=None,
-    )
-    leaks: str | None = check_option(
-        None,
-        REPORT_OR_FAIL,
-        "Whether a store that keeps snapshots, requests, files or replicas fails the run. [default: where measured]",
-        off=None,
     )
     client_anomalies: str = check_option(
         "unknown",
@@ -333,22 +246,8 @@ class RunOptions:
         "TOML file that describes the requests of that service; see 'The mapping' in the manual.",
         off="",
     )
-    upgrade_to: str = fault_option(
-        "",
-        image_tag("upgrade-to", may_be_empty=True),
-        "Upgrade the nodes during the run, one by one, to the images with this tag.",
-        needs=DOCKER,
-        off="",
-    )
     fail_fast: bool = check_option(
         False, FLAG, "Stop the run at the first anomaly; for bank, payments and register.", off=False
-    )
-    epoch_size: int | None = check_option(
-        None,
-        whole_number(10),
-        "Operations after which a run goes on with fresh keys; see 'Long runs' in the manual."
-        " [default: 1000000, then fewer]",
-        off=None,
     )
     known: str = check_option(
         "", FILE, "TOML file with anomalies that do not fail the run; `quorumquake known` drafts it.", off=""
@@ -380,9 +279,6 @@ class RunOptions:
     ends_with_faults: bool = False
     operations: tuple[PlannedOp, ...] | None = None
     rates: tuple[RateChange, ...] = ()
-    rows: tuple[WrittenRow, ...] = ()
-    lab: bool = False
-    live: bool = False
 
     @property
     def has_written_faults(self) -> bool:
@@ -405,11 +301,6 @@ class RunOptions:
         return round(self.nemesis_interval_s * SECOND)
 
     @property
-    def padded_to(self) -> str:
-        """The size of values, in bytes or ``mixed``; empty if they are not padded."""
-        return "" if self.value_size == NONE else self.value_size
-
-    @property
     def cluster_choice(self) -> ClusterChoice:
         """The parsed value of ``--cluster``: the kind of cluster and its properties."""
         return parse_cluster(self.cluster)
@@ -422,7 +313,7 @@ class RunOptions:
     @property
     def releases(self) -> tuple[str, ...]:
         """The image tags that the servers run, before and after an upgrade; empty unless the run starts them."""
-        return (self.docker.version, *filter(None, [self.upgrade_to])) if self.docker else ()
+        return (self.docker.version, *self.later_releases) if self.docker else ()
 
     @property
     def simulated(self) -> bool:
@@ -478,7 +369,6 @@ class RunSpec(RunOptions):
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
-        may_lower_payments: whether a drill lowers ``payments`` until its baseline is clean, as the user named no rate.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
         added_commits: whether the harness chose ``mixed`` for ``commit``, so that the run requires none of its ways.
@@ -497,7 +387,6 @@ class RunSpec(RunOptions):
     added_commits: bool = False
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
-    may_lower_payments: bool = False
     only_reports: bool = False
     has_opening: bool = False
     named_limits: tuple[str, ...] = ()
@@ -525,9 +414,7 @@ class RunSpec(RunOptions):
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
-        omitted = {"out", "no-keep-data", "debug-info", *LABELS}
-        omitted |= {limit.name} if self.drill else set()
-        omitted |= {"payments"} if self.may_lower_payments else set()
+        omitted = {"out", "no-keep-data", "debug-info", *LABELS, *self.implied_options}
         omitted |= {"commit"} if self.added_commits and self.commit == MIXED else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
@@ -556,7 +443,10 @@ class Output:
     format: str = output_option("text", choice("text", "json"), "Format of the result.")
 
 
-RUN: Final = options_of(RunOptions)
+_DECLARED: Final = {name: option for group in _GROUPS for name, option in options_of(group).items()}
+RUN: Final = {name: option for name, option in options_of(RunOptions).items() if name not in _DECLARED} | _DECLARED
+SEARCHED: Final = {name: RUN[name] for declaration in CAPABILITIES.values() for name in declaration.searched}
+RESERVED: Final = tuple(name for declaration in CAPABILITIES.values() for name in declaration.reserved)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
 ADVISORY: Final = {name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL}

@@ -12,7 +12,7 @@ from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
-from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Workload
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
@@ -24,7 +24,6 @@ from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
 from quorumquake.harness.records.drill.entries import DRILL, Entry
@@ -34,7 +33,6 @@ from quorumquake.nemesis.registry import ALL
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.reports.drill.reconciliation import write_reconciliation
-from quorumquake.reports.drill.section import drill_sections
 from quorumquake.workloads.payments import BALANCE, Payments
 
 if TYPE_CHECKING:
@@ -177,7 +175,7 @@ class Drill(RecordedCheck):
         if op.f == HEAL_ALL and self._rows is not None:  # another feature has ended the main phase
             self._rows.cancel()
 
-    # The check and the report.
+    # The check.
 
     def judges(self, case: CheckCase) -> list[Checker]:
         workload = cast("Payments", case.workload)
@@ -193,10 +191,6 @@ class Drill(RecordedCheck):
         if self._has_disaster and case.folder is not None and not case.in_progress:
             results.warnings += write_reconciliation(case.folder, case.history)
         return results
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        return drill_sections(results)
 
 
 def _entries(case: CheckCase) -> Iterable[Entry]:

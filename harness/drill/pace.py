@@ -4,7 +4,7 @@ from typing import Final
 
 from quorumquake.checkers.drill.attempts import Attempts, NamesAccounts
 from quorumquake.checkers.drill.baseline import Unserved
-from quorumquake.checkers.lab.recent import Recent
+from quorumquake.checkers.drill.recent import Recent
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND, Clock

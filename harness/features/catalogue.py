@@ -36,7 +36,6 @@ _NAMES: Final = (
     "features.pruning:Pruning",
     "features.preload:Preloading",
     "features.payment_rate:PaymentRate",  # after Deep, whose default rate it replaces
-    "features.kept_data:KeptDataSection",
     "features.other_system:OtherSystem",
     "features.client_library:ClientLibrary",
     "features.driver_limits:DriverLimits",

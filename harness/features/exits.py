@@ -61,13 +61,6 @@ class ExitWatch(Feature):
             results.verdicts.append(case.run_checker(ServerExits(exits)))
         return results
 
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        exits = [(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))]
-        title = "Servers that ended by themselves"
-        gist = "no fault had stopped them"
-        return [Section("exits", title, gist, _SECTION, {"exits": exits}, is_open=True)] if exits else []
-
 
 class _Watch:
     """Polls the cluster for exits of servers, saves them and announces them: a repeated failure once per server."""
@@ -146,3 +139,11 @@ def _explain(failure: Exception) -> list[str]:
     sentence, code = describe(failure)
     place = traceback.format_exception(failure)[-2].splitlines() if code == ExitCode.INTERNAL else []
     return [sentence, *place]
+
+
+def exit_sections(results: Results, _folder: RunFolder) -> list[Section]:
+    """Return the section on the servers that ended by themselves, if any did."""
+    exits = [(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))]
+    title = "Servers that ended by themselves"
+    gist = "no fault had stopped them"
+    return [Section("exits", title, gist, _SECTION, {"exits": exits}, is_open=True)] if exits else []

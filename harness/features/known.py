@@ -55,19 +55,16 @@ class Known(Feature):
             results = results.with_recognitions(lambda anomaly: recognise_anomaly(anomaly, record, self._shipped))
         return accept(results, self.spec.accepted, self._shipped)
 
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        sections: list[Section] = []
-        if labels := list(
-            dict.fromkeys((each.name, each.recognised) for each in results.anomalies() if each.recognised)
-        ):
-            title, gist = "Known bugs", "these anomalies still count"
-            sections.append(
-                Section("shipped", title, gist, _LABELS, {"labels": labels}, "after anomalies", is_open=True)
-            )
-        if known := [entry for entry in entries_of([results.known]) if entry.covers]:
-            title, gist = "Known anomalies", "accepted, so they do not change the verdict"
-            sections.append(Section("known", title, gist, _SECTION, {"known": known}, "after anomalies", is_open=True))
-        if builds := builds_of(folder):
-            sections.append(bugs_section(builds))
-        return sections
+
+def known_sections(results: Results, folder: RunFolder) -> list[Section]:
+    """Return the sections on the known bugs of the run and of its release."""
+    sections: list[Section] = []
+    if labels := list(dict.fromkeys((each.name, each.recognised) for each in results.anomalies() if each.recognised)):
+        title, gist = "Known bugs", "these anomalies still count"
+        sections.append(Section("shipped", title, gist, _LABELS, {"labels": labels}, "after anomalies", is_open=True))
+    if known := [entry for entry in entries_of([results.known]) if entry.covers]:
+        title, gist = "Known anomalies", "accepted, so they do not change the verdict"
+        sections.append(Section("known", title, gist, _SECTION, {"known": known}, "after anomalies", is_open=True))
+    if builds := builds_of(folder):
+        sections.append(bugs_section(builds))
+    return sections

@@ -75,14 +75,6 @@ class LibraryBlame(Feature):
             verdicts=[self._shortened(each) for each in verdicts],
         )
 
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        own = (verdict for verdict in results.verdicts if verdict.checker == LibraryMistakes.name)
-        values = {"mistakes": [anomaly for verdict in own for anomaly in verdict.anomalies]}
-        title, gist = "Mistakes of the client", "one example of each kind; TiKV is not to blame for these"
-        section = Section("client", title, gist, _SECTION, values, "after anomalies", is_open=True)
-        return [section] if values["mistakes"] else []
-
     def _shortened(self, verdict: Verdict) -> Verdict:
         """Return a verdict with the usual number of explained anomalies, unless ``--known`` must compare them all."""
         if self.settings.explained.isdisjoint(verdict.counts):
@@ -107,3 +99,12 @@ def _noted_elsewhere(case: CheckCase) -> list[Mistake]:
             upheld = Review(mistakes_in(History.load(open_source()))).upheld
             found += [mistake for _, mistake in upheld if mistake.harm != "none"]
     return found
+
+
+def mistake_sections(results: Results, _folder: RunFolder) -> list[Section]:
+    """Return the section on the mistakes of the client library, if it made any."""
+    own = (verdict for verdict in results.verdicts if verdict.checker == LibraryMistakes.name)
+    values = {"mistakes": [anomaly for verdict in own for anomaly in verdict.anomalies]}
+    title, gist = "Mistakes of the client", "one example of each kind; TiKV is not to blame for these"
+    section = Section("client", title, gist, _SECTION, values, "after anomalies", is_open=True)
+    return [section] if values["mistakes"] else []

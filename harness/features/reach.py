@@ -75,11 +75,6 @@ class ReachWatch(Feature):
             results.reach = reach
         return results
 
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        reach = reach_section(results)
-        return [Section("reach", "What the run reached", reach["gist"], _SECTION, reach)] if reach else []
-
 
 def _with_faults(reach: Reach, verified: Mapping[str, int]) -> Reach:
     """Return the counts of server events, with splits and merges raised to at least the ``verified`` numbers.
@@ -125,3 +120,9 @@ def read_reach(path: Path) -> Reach | None:
     Raise a UsageError if the file is damaged.
     """
     return read_json(path, Reach, "a table of what a run reached")
+
+
+def reach_sections(results: Results, _folder: RunFolder) -> list[Section]:
+    """Return the section on what the run reached, if it counted that."""
+    reach = reach_section(results)
+    return [Section("reach", "What the run reached", reach["gist"], _SECTION, reach)] if reach else []

@@ -4,7 +4,7 @@ import math
 import os
 import shutil
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -23,6 +23,7 @@ from quorumquake.harness.check.memory_estimate import (
     overhead,
     profile_of,
 )
+from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ENDED_EARLY, UsageError
@@ -35,7 +36,6 @@ from quorumquake.harness.feature import Feature, Phase, StopMode
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.records.feed import FEED
 from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.memory import Memory, Room, resident
 from quorumquake.workloads.parts.epochs import InEpochs
@@ -67,7 +67,8 @@ class ResourceWatch(Feature):
         if has_epochs and isinstance(run.workload, InEpochs):
             plain_ops = sizes_of(spec, run.workload.weight()).first
         self._memory = MemoryWatch(spec, folder.history, has_epochs, run.watcher.say, self._end_early)
-        self._disk = DiskWatch(folder, spec.time_limit_ns, plain_ops, run.watcher.say, self._end_early)
+        records = [feature.record.path(folder) for feature in run.features.each if isinstance(feature, RecordsCommits)]
+        self._disk = DiskWatch(folder, spec.time_limit_ns, plain_ops, run.watcher.say, self._end_early, records=records)
         self._watches_disk = is_planned_long(spec)
         return True
 
@@ -189,11 +190,20 @@ class DiskWatch:
         plain_ops: how many operations are not compressed at most; infinite if it has no epochs.
         say: receives the projection.
         end: is called with the reason if the run must end.
+        records: further files that grow with the history. They are never compressed.
     """
 
     def __init__(
-        self, folder: RunFolder, limit_ns: int, plain_ops: float, say: Callable[[str], None], end: Callable[[str], None]
+        self,
+        folder: RunFolder,
+        limit_ns: int,
+        plain_ops: float,
+        say: Callable[[str], None],
+        end: Callable[[str], None],
+        *,
+        records: Sequence[Path] = (),
     ) -> None:
+        self._records = records
         self._folder = folder
         self._limit_ns = limit_ns
         self._plain_ops = plain_ops
@@ -231,8 +241,7 @@ class DiskWatch:
         if operations > self._plain_ops:
             packed = written * len(zlib.compress(tail, LEVEL)) / max(len(tail), 1) / self._operations
             need = max(need + self._plain_ops * packed, operations * packed)
-        if (feed := FEED.path(self._folder)).exists():  # it is never compressed
-            need += feed.stat().st_size * self._limit_ns / self._time_ns
+        need += sum(path.stat().st_size for path in self._records if path.exists()) * self._limit_ns / self._time_ns
         free = shutil.disk_usage(self._folder.path).free
         if need >= min(NOTABLE, free - RESERVE):
             fits = "" if need < free - RESERVE else ", so it will end early"

@@ -13,7 +13,7 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import InjectedFault, read_faults
-from quorumquake.harness.records.lab import LAB, Note
+from quorumquake.harness.records.orders import LAB, Note
 from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.steps import LATE_MS, MISSED, links_of, why_failed, why_unproved
@@ -38,7 +38,9 @@ class WrittenFaults(Feature):
         for op in case.history.nemesis_ops():
             if isinstance(op.value, dict) and "id" in op.value:
                 entries[op.value["id"]].append(op)
-        if missed := list(_failed_orders(entries, case) if self.spec.lab else self._failed_steps(entries, results)):
+        if missed := list(
+            _failed_orders(entries, case) if self.spec.has_ordered_faults else self._failed_steps(entries, results)
+        ):
             more = [f"and {len(missed) - _NAMED} more"] if missed[_NAMED:] else []
             results.verdicts.append(Verdict(NAME, "unknown", note="; ".join([*missed[:_NAMED], *more])))
         return results

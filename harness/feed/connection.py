@@ -7,9 +7,9 @@ from typing import Any, Final, Protocol, cast
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.feed import ChangeFeed, FalseStart, FalseStarts, Subscription
-from quorumquake.harness.commit_record.record import FeedRecord
+from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.records.feed import SafePoint
+from quorumquake.harness.records.commits import SafePoint
 
 PAGE: Final = 128  # keys in one read of a snapshot
 _FALSE_START_ONE_IN: Final = 3  # subscriptions
@@ -45,7 +45,7 @@ class FeedConnection:
     def __init__(
         self,
         store: FeedStore,
-        record: FeedRecord,
+        record: CommitRecord,
         *,
         others_may_collect: bool,
         name_at: Callable[[str], str] = str,

@@ -10,19 +10,18 @@ from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
-from quorumquake.harness.commit_record.record import FeedRecord
+from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.commit_record.store import Recording
+from quorumquake.harness.config.capabilities.feed import FeedOptions
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.interfaces import Checker, Section
+from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase
 from quorumquake.harness.feed.connection import FeedConnection, FeedStore
 from quorumquake.harness.feed.service_safe_point import NOTE, ServiceSafePoint
 from quorumquake.harness.feed.subscriber import Subscriber
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.feed import FEED
-from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 
@@ -37,7 +36,7 @@ class FeedWatch(RecordsCommits):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.change_feed
+        return FeedOptions.of(spec).change_feed
 
     def notes(self) -> list[str]:
         return feed_panic_notes(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]
@@ -51,7 +50,7 @@ class FeedWatch(RecordsCommits):
         for warning in feed_panic_notes(_store_versions(run.cluster.describe())):
             run.warn(warning)
         async with contextlib.AsyncExitStack() as stack:
-            record = FeedRecord(prefix_of(run.workload), self.open_record(FEED))
+            record = CommitRecord(prefix_of(run.workload), self.open_record(FEED))
             store = cast("FeedStore", await self._connect(stack))
             service = f"quorumquake-{record.prefix.split(b'/')[2].decode()}"
             hold = None if choice.owned else ServiceSafePoint(store, service, run.warn)
@@ -95,17 +94,11 @@ class FeedWatch(RecordsCommits):
     def recording(self) -> Recording | None:
         return self._subscriber.recording() if self._subscriber else None
 
-    # The check and the report.
+    # The check.
 
     def judges(self, case: CheckCase) -> list[Checker]:
         total = self.spec.workload_options.get("total") if traits_of(case.workload).kind is BANK else None
         return [FeedChecker(FEED.read(case.folder, case.history.attachments), total)]
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.feed.section import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
-
-        return feed_sections(results)
 
 
 def _store_versions(described: Mapping[str, Any]) -> list[str]:

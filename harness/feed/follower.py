@@ -9,7 +9,8 @@ from typing import Final
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.feed import FeedLock, FeedMessage, FeedRow, Subscription
 from quorumquake.harness.feed.connection import FeedConnection, FeedStuck, now_s
-from quorumquake.harness.records.feed import Closed, Opened, Received, Row, brief
+from quorumquake.harness.records.commits import brief
+from quorumquake.harness.records.feed import Closed, Opened, Received, Row
 
 UNSUPPORTED: Final = "unsupported"
 SILENT: Final = "silent"

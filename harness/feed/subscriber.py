@@ -13,7 +13,7 @@ from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feed.connection import FeedConnection, FeedStuck, now_s
 from quorumquake.harness.feed.follower import SILENT, Follower
 from quorumquake.harness.feed.service_safe_point import ServiceSafePoint
-from quorumquake.harness.records.feed import Began, Complete, Stuck, Tick
+from quorumquake.harness.records.commits import Began, Complete, Stuck, Tick
 from quorumquake.harness.system.aio import retry
 
 # The pauses between the rounds of each duty.

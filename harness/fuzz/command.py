@@ -140,7 +140,7 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     require_fitting(spec)
     if spec.raw_cluster and not spec.keyspace:
         raise UsageError("raw keys and transactions must not share a cluster: with --raw-cluster, fuzz cannot run")
-    if spec.change_feed and not spec.cluster_choice.owned:
+    if options.change_feed and not spec.cluster_choice.owned:
         raise UsageError(
             "programs follow the change feed only with --cluster docker; elsewhere use `run --change-feed`"
         )

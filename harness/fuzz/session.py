@@ -78,6 +78,7 @@ class FuzzSession:
         self._access = Access.of(spec)
         self._policy = policy
         self._vouched = options.vouched
+        self._has_feed = options.change_feed
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
         self._stop = StopRequest(patient=True, proof=self._proof_in_work)
@@ -323,6 +324,6 @@ class FuzzSession:
             client_ended=self._tally.client_ended,
             only_new=self._spec.only_new,
             is_continued_after_crash=self.goes_on_after_crash or not self._watched.crashes,
-            missed=() if self._policy.is_round else missed_options(self._spec, result),
+            missed=() if self._policy.is_round else missed_options(self._spec, result, has_feed=self._has_feed),
         )
         return result

@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.records.lab import Address
+from quorumquake.harness.records.orders import Address
 from quorumquake.harness.system.go_program import cache_folder
 
 

@@ -17,15 +17,15 @@ from typing import Any, Final
 
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
-from quorumquake.harness.config.command_options import LAB_PAGE, OF_LAB
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError, UsageError, describe
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab import client
 from quorumquake.harness.lab.desk import DESK, Desk
+from quorumquake.harness.lab.options import LAB_PAGE, OF_LAB
 from quorumquake.harness.lab.plan import lab_spec
-from quorumquake.harness.records.lab import Address, Answer, End, Heal, Inject, LabOrder, SetRate, WaitFor, WriteNote
 from quorumquake.harness.records.live import Snapshot
+from quorumquake.harness.records.orders import Address, Answer, End, Heal, Inject, LabOrder, SetRate, WaitFor, WriteNote
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import check_of

@@ -21,8 +21,8 @@ from quorumquake.harness.feature import Run
 from quorumquake.harness.lab.desk import Desk
 from quorumquake.harness.lab.experiment import Experiment, Step, sentence
 from quorumquake.harness.lab.guards import Guards
-from quorumquake.harness.records import lab
-from quorumquake.harness.records.lab import Answer, LabEntry, LabOrder, Menu, Note, Rate
+from quorumquake.harness.records import orders
+from quorumquake.harness.records.orders import Answer, LabEntry, LabOrder, Menu, Note, Rate
 from quorumquake.nemesis.client import ROW_THREADS
 from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.nemesis.steps import REST_NS
@@ -123,21 +123,21 @@ class Clerk:
         match order:
             case _ if self.must_end:
                 raise UsageError("The lab has ended")
-            case lab.Inject():
+            case orders.Inject():
                 self._inject(order, answer)
-            case lab.Heal():
+            case orders.Heal():
                 self.experiment.heal(order.id, self._soon, answer)
-            case lab.SetRate():
+            case orders.SetRate():
                 answer.set_result(self._set_rate(order.rate))
-            case lab.WriteNote():
+            case orders.WriteNote():
                 answer.set_result(self._write_note(order.text))
-            case lab.WaitFor():
+            case orders.WaitFor():
                 self._begin_wait(self._guards.read_wait(order.wait), answer)
-            case lab.End():
+            case orders.End():
                 self.must_end = True
                 answer.set_result(Answer("done", "The lab heals all faults, and then checks the history."))
 
-    def _inject(self, order: lab.Inject, answer: Future[Answer]) -> None:
+    def _inject(self, order: orders.Inject, answer: Future[Answer]) -> None:
         guards, others = self._guards, self.experiment.under_way()
         fault = replace(guards.read_fault(order.fault, self._soon, self._last_stop), id=self.experiment.next_id)
         seen = guards.preview(fault, others)

@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError, UsageError
-from quorumquake.harness.records.lab import LOOPBACK, Address, Answer, LabOrder
 from quorumquake.harness.records.live import View
+from quorumquake.harness.records.orders import LOOPBACK, Address, Answer, LabOrder
 from quorumquake.harness.system import machine_clock
 
 _POLL_S: Final = 0.1

@@ -10,7 +10,7 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.lab.addresses import RunningLab, published
 from quorumquake.harness.lab.desk import DESK, Desk
 from quorumquake.harness.live.server import with_page
-from quorumquake.harness.records.lab import Address
+from quorumquake.harness.records.orders import Address
 from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.reports.words.verdicts import tested_cluster
 

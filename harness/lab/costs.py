@@ -12,24 +12,21 @@ from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import DUE, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.service import WINDOW_NS, Payment, ServiceLevel
 from quorumquake.harness.feature import CheckCase
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab.costs_so_far import CostsSoFar
 from quorumquake.harness.lab.groups import Groups
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.costs import COSTS, Costs
 from quorumquake.harness.records.drill.entries import Begin, Entry, Event, Regions, Strain
-from quorumquake.harness.records.lab import LAB, Rate
 from quorumquake.harness.records.live import Cost, Snapshot
+from quorumquake.harness.records.orders import LAB, Rate
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
 from quorumquake.harness.stored.records import is_cut_short
-from quorumquake.reports.lab.section import lab_sections
 from quorumquake.reports.lab.words import sentence, title_of
 from quorumquake.workloads.payments import Payments
 
@@ -139,7 +136,7 @@ class LabCosts(RecordedCheck):
             costs = [Cost([], "All faults", self._first_fault / SECOND, is_final=True, why_unknown=why)]
         return replace(snapshot, costs=costs)
 
-    # The check and the report.
+    # The check.
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         if self._is_due(case):
@@ -151,10 +148,6 @@ class LabCosts(RecordedCheck):
                 costs = Costs(why_unknown=f"the measuring of costs has failed: {describe(error)[0]}")
             results.costs = msgspec.to_builtins(costs)
         return results
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        return lab_sections(results, folder)
 
 
 def _measure(case: CheckCase) -> Costs:

@@ -9,17 +9,17 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.drill.attempts import NamesAccounts
 from quorumquake.checkers.drill.meter import CONTEXT_NS
+from quorumquake.checkers.drill.recent import Recent
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.lab.costs import Lab, fault_id
 from quorumquake.checkers.lab.course import Course
-from quorumquake.checkers.lab.recent import Recent
 from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import HEAL_ALL, NEMESIS, READ, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.costs import Group
-from quorumquake.harness.records.lab import Rate
 from quorumquake.harness.records.live import Cost
+from quorumquake.harness.records.orders import Rate
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.lab.words import live_cost, title_of
 

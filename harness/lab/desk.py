@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Final
 
-from quorumquake.harness.records.lab import Answer, LabOrder, Menu
+from quorumquake.harness.records.orders import Answer, LabOrder, Menu
 
 type Ticket = tuple[LabOrder, Future[Answer]]
 

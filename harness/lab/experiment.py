@@ -16,7 +16,7 @@ from quorumquake.harness.core.planned import PlannedFault, RateChange, exact_sec
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.links import link_words
-from quorumquake.harness.records.lab import Answer
+from quorumquake.harness.records.orders import Answer
 from quorumquake.nemesis.active_faults import ActiveFault
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.schedule import Schedule

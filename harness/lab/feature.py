@@ -18,8 +18,8 @@ from quorumquake.harness.lab.clerk import Clerk
 from quorumquake.harness.lab.desk import DESK, Desk
 from quorumquake.harness.lab.guards import Guards
 from quorumquake.harness.lab.menu import NO_OUTAGE, needs_of_lab
-from quorumquake.harness.records.lab import LAB, Note
 from quorumquake.harness.records.live import WINDOW_S, Mark, Snapshot
+from quorumquake.harness.records.orders import LAB, Note
 from quorumquake.harness.system import machine_clock
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology

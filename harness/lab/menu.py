@@ -13,7 +13,7 @@ from quorumquake.harness.drill.failures import WITHOUT_SETUP
 from quorumquake.harness.feature import ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS, kind_row, nemeses_where, nemesis_row
-from quorumquake.harness.records.lab import Form, FormField
+from quorumquake.harness.records.orders import Form, FormField
 from quorumquake.nemesis.fault import Fault, LastingFault, Parameter
 from quorumquake.nemesis.membership_faults import RollingRestart
 from quorumquake.nemesis.own_faults import OWN

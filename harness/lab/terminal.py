@@ -9,8 +9,8 @@ import msgspec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.lab import client
 from quorumquake.harness.lab.addresses import find_lab, running_labs
-from quorumquake.harness.records.lab import Inject, LabOrder
 from quorumquake.harness.records.live import Snapshot, View
+from quorumquake.harness.records.orders import Inject, LabOrder
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.terminal.console import as_json, say, show
 

@@ -12,13 +12,12 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.assumptions import first_excess_ns
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
-from quorumquake.harness.core.interfaces import Section, Workload
+from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import CheckCase, Settings
 from quorumquake.harness.history.fault_table import kind_row
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 from quorumquake.harness.records.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
 from quorumquake.harness.records.results import Results
@@ -128,7 +127,7 @@ class LeakWatch(AdvisoryCheck):
             await asyncio.sleep(_READ_S)
         yield await self._holdings.usage(self._now(), lambda: True)
 
-    # The check and the report.
+    # The check.
 
     def advise(self, results: Results, case: CheckCase) -> None:
         if entries := list(USAGE.read(case.folder)):  # damage raises: a lost reading of zero could look like a leak
@@ -137,9 +136,3 @@ class LeakWatch(AdvisoryCheck):
     def weigh(self, finding: Anomaly, results: Results, case: CheckCase) -> Weight:
         del finding, results
         return Weight(valid=math.isfinite(first_excess_ns(case.history, self.spec.drill)))
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.leaks.section import leak_sections  # noqa: PLC0415 (slow, and a check does not need it)
-
-        return leak_sections(results, folder)

@@ -25,8 +25,8 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.live.metrics import CONTENT_TYPE, exposition
 from quorumquake.harness.live.server_board import Board
-from quorumquake.harness.records.lab import Answer, End, LabOrder, Menu
 from quorumquake.harness.records.live import View
+from quorumquake.harness.records.orders import Answer, End, LabOrder, Menu
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.live.page import CONTENT_POLICY, live_page
 

@@ -1,7 +1,7 @@
 """The entries of ``backups.jsonl``: what TiKV stored, restored and ingested, and what the clients committed meanwhile.
 
 The coordinator and all clients append to this one file. It shares the clients' entries, and the texts of keys, with
-``harness.records.feed``. A value is the text of ``value_text``. Restored and ingested keys appear without their tag,
+``harness.records.commits``. A value is the text of ``value_text``. Restored and ingested keys appear without their tag,
 as if they lay below the run's prefix.
 """
 
@@ -11,7 +11,19 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.harness.core.record import Record
-from quorumquake.harness.records import feed
+from quorumquake.harness.records.commits import (
+    ABSENT,
+    Attempt,
+    Began,
+    Complete,
+    Line,
+    Outcome,
+    SafePoint,
+    Settled,
+    Stuck,
+    Tick,
+    readable_head,
+)
 
 POLL_MS: Final = 1_000  # the least time between two entries ``Waited``
 
@@ -37,26 +49,13 @@ def crc64(data: bytes) -> int:
 
 def value_text(head: bytes, crc: int, size: int) -> str:
     """Return the beginning of a value, the CRC of its key and itself, and its size; ``ABSENT`` if it has no bytes."""
-    return f"{feed.readable_head(head)}#{crc:016x}#{size}" if size else feed.ABSENT
+    return f"{readable_head(head)}#{crc:016x}#{size}" if size else ABSENT
 
 
 def crc_and_size(value: str) -> tuple[int, int]:
     """Return the CRC and the size that a ``value_text`` contains."""
     _, crc, size = value.rsplit("#", 2)
     return int(crc, 16), int(size)
-
-
-class Settled(feed.Line):
-    """The stores were asked about commits whose outcome was unknown.
-
-    Attributes:
-        outcomes: by start_ts, the commit_ts, or 0 after a rollback.
-        absent: the start_ts of the transactions that cannot commit at ``ts`` or earlier.
-    """
-
-    ts: int
-    outcomes: dict[int, int]
-    absent: list[int]
 
 
 # The log backup.
@@ -72,7 +71,7 @@ class StoredRow(msgspec.Struct, array_like=True, gc=False):
     value: str
 
 
-class Flushed(feed.Line):
+class Flushed(Line):
     """The storage has a new file of metadata, which names these rows. ``damage`` says why it lacks some.
 
     It replaces an earlier ``file`` of the same name.
@@ -93,27 +92,27 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
     store: str
 
 
-class Announced(feed.Line):
+class Announced(Line):
     """The checkpoints of all keys. All files that existed when the stores announced them precede this entry."""
 
     time_ns: int
     spans: list[Span]
 
 
-class Paused(feed.Line):
+class Paused(Line):
     """A store has paused the task, and the coordinator resumes it."""
 
     time_ns: int
     reason: str
 
 
-class Removed(feed.Line):
+class Removed(Line):
     """The coordinator has removed the task. The next one starts at the last checkpoint, and adds to the same files."""
 
     time_ns: int
 
 
-class Waited(feed.Line):
+class Waited(Line):
     """After the faults, the checkpoint of the log backup is still behind.
 
     It may stand still for at most ``bound_ms``, unless an ``obstacle`` explains that.
@@ -138,7 +137,7 @@ class Sum(msgspec.Struct, array_like=True, frozen=True):
     size: int
 
 
-class Summed(feed.Line):
+class Summed(Line):
     """A backup or the coprocessor has covered all keys at ``ts``; an increment, those that changed after ``since``."""
 
     time_ns: int
@@ -157,7 +156,7 @@ class View(msgspec.Struct, array_like=True, frozen=True):
     values: dict[str, str]
 
 
-class Restored(feed.Line):
+class Restored(Line):
     """A fresh range got the backups up to ``since``, and the log up to ``ts``."""
 
     time_ns: int
@@ -166,7 +165,7 @@ class Restored(feed.Line):
     views: list[View]
 
 
-class Ingested(feed.Line):
+class Ingested(Line):
     """One request has ingested these new keys, or was refused, or has an unknown outcome."""
 
     time_ns: int
@@ -174,14 +173,14 @@ class Ingested(feed.Line):
     values: dict[str, str]
 
 
-class Found(feed.Line):
+class Found(Line):
     """What the replicas have of the ingested keys, after the last ingest."""
 
     time_ns: int
     views: list[View]
 
 
-class Failed(feed.Line):
+class Failed(Line):
     """A backup, a checksum or a restore did not end in time. Faults may cause that."""
 
     time_ns: int
@@ -189,8 +188,8 @@ class Failed(feed.Line):
     error: str
 
 
-OfClients = feed.Attempt | feed.Outcome | feed.SafePoint
-OfRun = feed.Began | feed.Tick | feed.Stuck | feed.Complete | Settled
+OfClients = Attempt | Outcome | SafePoint
+OfRun = Began | Tick | Stuck | Complete | Settled
 OfLog = Flushed | Announced | Paused | Removed | Waited
 Entry = OfClients | OfRun | OfLog | Summed | Restored | Ingested | Found | Failed
 BACKUPS: Final = Record[Entry]("backups.jsonl", Entry)

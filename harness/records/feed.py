@@ -1,99 +1,26 @@
-"""The entries of ``feed.jsonl``: what TiKV's change feed sent, and what the clients wrote and read meanwhile.
+"""The entries of ``feed.jsonl``: what TiKV's change feed sent, beside those of ``harness.records.commits``.
 
-The subscriber and all clients append to this one file, so its order is the order in time. It describes bytes in the
-store, and not operations, so one checker serves all workloads and all epochs.
-
-A key is the text of ``key_text``, and a range is ``start <= key < end``. A value is the text of ``brief``.
+The subscriber and all clients append to this one file, so its order is the order in time.
 """
 
-import hashlib
-from typing import Final, Literal
+from typing import Final
 
 import msgspec
 
 from quorumquake.harness.core.record import Record
-
-END: Final = "\u0100"  # follows every key
-ABSENT: Final = ""  # the value of a key that is deleted or was never written; TiKV stores no empty values for us
-HEAD: Final = 32  # bytes of a value that stay readable
-
-_READABLE: Final = bytes(byte if byte in range(32, 127) and byte != ord("\\") else ord(".") for byte in range(256))
-
-RowKind = Literal["prewrite", "commit", "rollback", "committed", "initialized"]
-
-
-def key_text(prefix: bytes, key: bytes) -> str:
-    """Return a key without the run's prefix, as a text that sorts like the bytes.
-
-    A key below the prefix becomes empty, and a key above the prefix becomes ``END``.
-    """
-    if key.startswith(prefix):
-        return key[len(prefix) :].decode("latin-1")
-    return "" if key < prefix else END
-
-
-def brief(value: bytes | None) -> str:
-    """Return the beginning of a value with a hash of all its bytes, or ``ABSENT``."""
-    if not value:
-        return ABSENT
-    return f"{readable_head(value)}#{hashlib.blake2b(value, digest_size=6).hexdigest()}"
-
-
-def readable_head(value: bytes) -> str:
-    """Return the beginning of a value, in characters that JSON need not escape."""
-    return value[:HEAD].translate(_READABLE).decode().replace('"', "'")
-
-
-class Line(msgspec.Struct, array_like=True, gc=False, tag=str.lower):
-    """One line of the file: a JSON array that begins with the name of its class in lower case."""
-
-
-# What the clients did.
-
-
-class Attempt(Line):
-    """A transaction is about to commit. Without a later ``Outcome``, the result of the commit is unknown."""
-
-    start_ts: int
-    writes: dict[str, str]
-    optional: list[str] = []  # keys that it inserted and then deleted, which a client need not send
-
-
-class Outcome(Line):
-    """A commit was acknowledged at ``commit_ts``; if that is 0, it has certainly failed."""
-
-    start_ts: int
-    commit_ts: int
-
-
-class Read(Line):
-    """A snapshot had these values, and no other keys in the range. A read of single keys has an empty range."""
-
-    ts: int
-    values: dict[str, str]
-    start: str = ""
-    end: str = ""
-
-
-class SafePoint(Line):
-    """Garbage collection may have reached ``ts``.
-
-    The run records its own safe points before it sets them. Where others may collect, it asks PD between receiving and
-    recording a snapshot or a row ``initialized``.
-    """
-
-    ts: int
-
-
-# What the subscriber did and received.
-
-
-class Began(Line):
-    """The copy starts from this snapshot of all keys. It precedes the operations and the subscriptions."""
-
-    ts: int
-    values: dict[str, str]
-    prefix: str
+from quorumquake.harness.records.commits import (
+    ABSENT,
+    Attempt,
+    Began,
+    Complete,
+    Line,
+    Outcome,
+    Read,
+    RowKind,
+    SafePoint,
+    Stuck,
+    Tick,
+)
 
 
 class Opened(Line):
@@ -134,24 +61,6 @@ class Closed(Line):
 
     subscription: int
     reason: str
-
-
-class Tick(Line):
-    """The time of the history, about once a second, with the newest timestamp that PD has given the subscriber."""
-
-    time_ns: int
-    ts: int
-    is_main_phase: bool
-
-
-class Stuck(Line):
-    """The subscriber gave up. The sentence, without a full stop, names the region and the lock, or the error."""
-
-    sentence: str
-
-
-class Complete(Line):
-    """The subscriber has read its last snapshot. Without this entry, the end of the record may be missing."""
 
 
 Entry = Attempt | Outcome | Read | SafePoint | Began | Opened | Received | Closed | Tick | Stuck | Complete

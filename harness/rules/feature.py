@@ -14,7 +14,7 @@ from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import CheckContext, Section, Workload
+from quorumquake.harness.core.interfaces import CheckContext, Workload
 from quorumquake.harness.core.record import BinaryRecord
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -28,7 +28,6 @@ from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.rules import RULE_CHECKER
 from quorumquake.harness.system import machine_clock
-from quorumquake.reports.rules.section import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
 _NEED_SOUND_CLIENT: Final = ("one-commit-ts", "primary-decides", "safe-ts")
@@ -115,10 +114,6 @@ class BrokenRules(AdvisoryCheck):
         if broken.may_be_of_library and self.spec.client_anomalies != "fail":
             return Weight("unknown", f"TiKV or the client library broke the rule {broken.label}")
         return Weight(valid=False)
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        return rule_sections(results)
 
     def _with_doubts(self, broken: BrokenRule, excess_ns: float) -> BrokenRule:
         has_other_library = self.spec.used_library != "client-go"

@@ -176,8 +176,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         if Setup.BACKUP_FOLDER in of_checks:
             cluster.backups.enable(shares_machine=cluster.shares_machine)
         cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
-        has_own_steps = options.drill or options.rows or options.lab or len(options.releases) > 1
-        cluster.memory.restarts = bool(has_own_steps) or restarts_servers(options.nemesis)
+        cluster.memory.restarts = bool(options.has_own_steps) or restarts_servers(options.nemesis)
         if options.preload:
             settings, replicas = cluster.setup.settings_of_stores(), min(replicas_of(servers), servers.kv)
             cluster.memory.preloaded = cluster.preloader.plan(Preload.of(options.preload), settings, replicas)

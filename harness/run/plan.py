@@ -25,11 +25,11 @@ from quorumquake.cluster.tikv.clients.library import (
 )
 from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
-from quorumquake.harness.config.command_options import ONLY_IN_LAB
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.option_types import AUTO, MIXED
-from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
+from quorumquake.harness.config.options import RESERVED, RUN, SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.op import ReadFrom
@@ -252,7 +252,7 @@ def spec_of(
     Raises:
         UsageError: a name or a value is wrong.
     """
-    file = with_todays_names(workload, {name: value for name, value in file.items() if name not in ONLY_IN_LAB})
+    file = with_todays_names(workload, {name: value for name, value in file.items() if name not in RESERVED})
     of_workload = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
     defaults = defaults_of(workload, {**file, **typed, "workload-opt": of_workload})
     if not may_choose_rate and defaults.get("rate") == AUTO:
@@ -276,12 +276,13 @@ def spec_of(
     load = ChosenLoad(options.rate, options.concurrency, options.workload_options)
     if asked.has_auto_rate:
         load = choose_load(options, asked.given_to_workload, keeps_concurrency="concurrency" in asked.given)
+    if RowOptions.of(options).drill and not {**file, **typed}.get("payments"):
+        options = dataclasses.replace(options, may_lower_payments=True)
     return RunSpec(
         **vars(options) | faults._asdict() | load._asdict() | length,
         extends=asked.may_extend,
         accepted=asked.accepted,
         has_auto_rate=asked.has_auto_rate,
-        may_lower_payments=bool(options.drill) and not {**file, **typed}.get("payments"),
         named_limits=tuple(limits.split(",")) if options.docker and (limits := options.docker.small_limits) else (),
         added_commits=added_commits,
     )

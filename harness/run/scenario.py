@@ -18,7 +18,7 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
-from quorumquake.harness.config.options import LABELS, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import LABELS, RESERVED, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import MAPPING, public_value
 from quorumquake.harness.config.toml_file import lines_of_tables, parse_toml, toml_value
 from quorumquake.harness.core.credentials import REMOVED
@@ -56,8 +56,7 @@ _NOT_IN_FILE: Final = (
     "hosts",
     "image",
     "no-keep-data",
-    "max-rate",
-    "speed",
+    *RESERVED,
 )
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
 # A run without these would not test what is asked.
@@ -126,13 +125,13 @@ def scenario_of(spec: RunSpec, schedule: Schedule, results: Results | None = Non
 
 
 def spec_to_repeat(folder: RunFolder) -> RunSpec:
-    """Return the spec of a stored run. That of a lab gets the steps of its scenario. Raises UsageError."""
+    """Return the spec of a stored run. Ordered faults become the steps of its scenario. Raises UsageError."""
     spec = read_spec(folder)
-    if not spec.lab:
+    if not spec.has_ordered_faults:
         return spec
     saved = read_scenario(folder.scenario, {}).spec
     steps = {"faults": saved.faults, "rates": saved.rates, "time_limit_s": saved.time_limit_s}
-    return dataclasses.replace(spec, lab=False, speed=None, max_rate=None, **steps, **FaultChoice.of(saved)._asdict())
+    return dataclasses.replace(spec.without_orders(), **steps, **FaultChoice.of(saved)._asdict())
 
 
 # Writing.

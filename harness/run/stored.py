@@ -14,7 +14,7 @@ from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import ADVISORY, RunSpec
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.feature import Features, sections_of
+from quorumquake.harness.feature import Features
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -157,6 +157,4 @@ def write_report(
     """
     from quorumquake.reports.run.html import write_run_report  # noqa: PLC0415 (slow, and a check does not need it)
 
-    return write_run_report(
-        folder, history, sections_of(FEATURES), trace_url=trace_url, warning=warning, results=results
-    )
+    return write_run_report(folder, history, trace_url=trace_url, warning=warning, results=results)

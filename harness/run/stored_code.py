@@ -21,7 +21,7 @@ def require_own_run(folder: RunFolder, typed: Collection[str]) -> None:
     if isinstance(spec.workload, UnnamedWorkload):  # also that of an own run, if its module is gone
         code[WORKLOAD] = spec.workload
     require_named(code, typed, f"the run {folder.path}", f"give --{WORKLOAD} {{}}")
-    if spec.lab:
+    if spec.has_ordered_faults:
         require_own_scenario(folder.scenario, typed)
 
 

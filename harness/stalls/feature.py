@@ -18,7 +18,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
-from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Generator, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
@@ -255,7 +255,7 @@ class Stalls(RecordedCheck):
         stores = await stack.enter_async_context(own_clients(self.run))
         return LockProbe(stores.open().sweep_locks)
 
-    # The check and the report.
+    # The check.
 
     def judges(self, case: CheckCase) -> list[Checker]:
         own: list[Checker] = []
@@ -278,12 +278,6 @@ class Stalls(RecordedCheck):
             ]
             results.warnings.append(f"the run had no check for stalls, because {failure}")
         return results
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.stalls.section import availability_sections  # noqa: PLC0415 (a check does not need it)
-
-        return availability_sections(results)
 
 
 def _down_for_good(folder: RunFolder | None) -> list[str]:

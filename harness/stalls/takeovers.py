@@ -30,13 +30,13 @@ class Takeovers(RecordedCheck):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.lab or (bool(spec.drill) and disaster_among(spec.drill) is None)
+        return spec.has_ordered_faults or (bool(spec.drill) and disaster_among(spec.drill) is None)
 
     # The run.
 
     def join(self) -> bool:
         # Further polls of the watch of the steps would change the history of a simulated lab.
-        self._watch = (self.spec.lab and self.settings.live_watch) or self.run.watch
+        self._watch = (self.spec.has_ordered_faults and self.settings.live_watch) or self.run.watch
         self._faults = FaultWatch()
         self._successes = 0
         self._vacancies: dict[tuple[int, int], Vacancy] = {}
@@ -79,7 +79,7 @@ class Takeovers(RecordedCheck):
 
     def _with_doubt(self, snapshot: Snapshot) -> Snapshot:
         has_stall = any(vacancy.is_proved for vacancy in self._vacancies.values())
-        doubt = why_undecided(self._vacancies.values(), is_drill=not self.spec.lab)
+        doubt = why_undecided(self._vacancies.values(), is_drill=not self.spec.has_ordered_faults)
         return replace(snapshot, too_little="" if has_stall else doubt or snapshot.too_little)
 
     # The check.
@@ -88,7 +88,7 @@ class Takeovers(RecordedCheck):
         attachments = case.history.attachments
         if not TAKEOVERS.exists(case.folder, attachments):  # as in the runs of earlier versions
             return []
-        return [TakeoverChecker(TAKEOVERS.read(case.folder, attachments), is_drill=not self.spec.lab)]
+        return [TakeoverChecker(TAKEOVERS.read(case.folder, attachments), is_drill=not self.spec.has_ordered_faults)]
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         """Drop the verdict if the probes have proved the same kinds of stalls, so that none counts twice."""

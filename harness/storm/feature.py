@@ -15,16 +15,14 @@ from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError, describe
 from quorumquake.harness.core.generators import any_of, at_times, on_nemesis, time_limit, unless
-from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Generator, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, STORM, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.history.fault_table import nemeses_where
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import RecordedCheck
-from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.probes import End
 from quorumquake.harness.records.storm.entries import STORM_RECORD
 from quorumquake.harness.system.tuning import usable_cores
@@ -34,7 +32,6 @@ from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.lane import run_range
 from quorumquake.nemesis.storm.schedule import storm_schedule
-from quorumquake.reports.storm.section import storm_sections
 
 if TYPE_CHECKING:
     from quorumquake.workloads.storm import Storm
@@ -204,11 +201,7 @@ class StormRanges(RecordedCheck):
                     return
             await asyncio.sleep(_POLL_S)
 
-    # The check and the report.
+    # The check.
 
     def judges(self, case: CheckCase) -> list[Checker]:
         return [StormChecker(case.folder)]
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        return storm_sections(results, folder)

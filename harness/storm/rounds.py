@@ -26,6 +26,7 @@ class Storms(DeepRun):
     """A storm with drawn settings of the stores, and drawn ways to lock, to commit and to read."""
 
     name = STORM
+    rank = 3
     title = "storms"
     theme_phrase = ""
     shortest_s = 90  # its programs take long to reach the states in which bugs show

@@ -9,17 +9,15 @@ from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.config.options import SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Checker, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import CheckCase, Feature, ServerNeeds
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.records.table.selects import TABLE
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.table.engine import engine_settings, load_and_evict
-from quorumquake.reports.table.section import table_sections
 from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table
 
 _PANIC: Final = "index-lookup-panic"
@@ -109,7 +107,3 @@ class TableReads(Feature):
                     "API version 1, and reads from leaders"
                 )
         return results
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        return table_sections(results)

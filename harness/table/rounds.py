@@ -12,6 +12,7 @@ class Tables(DeepRun):
     """A guided round whose workload is the table."""
 
     name = TABLE
+    rank = 9
     title = "the table"
     shortest_s = 60
 

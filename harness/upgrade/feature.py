@@ -12,20 +12,17 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
-from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, Workload
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.records.results import Results
 from quorumquake.harness.upgrade.steps import BETWEEN_NS, STEP_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.nemesis.client import carry_out
 from quorumquake.nemesis.schedule import Schedule, UpgradePlan
 from quorumquake.nemesis.situation import Topology
-from quorumquake.reports.upgrade.words import upgrade_section
 
 FAILED: Final = "upgrade-failed"
 _CHECK_NS: Final = 5 * SECOND  # between two checks whether the last step is over
@@ -116,14 +113,6 @@ class Upgrade(Feature):
         old, new = self.spec.releases
         assert servers is not None
         return [*checkers, Upgraded(old, new, servers.pd + servers.kv, self.spec.concurrency)]
-
-    @staticmethod
-    def sections(results: Results, folder: RunFolder) -> list[Section]:
-        if not (upgrade := upgrade_section(results)):
-            return []
-        template = '{% include "upgrade/section.html.j2" %}'
-        gist = f"{upgrade['words']}."
-        return [Section("upgrade", "Rolling upgrade", gist, template, {"upgrade": upgrade}, "before faults")]
 
 
 def _why_not(evidence: Evidence) -> str:

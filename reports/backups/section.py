@@ -7,8 +7,9 @@ from typing import Any, Final
 from quorumquake.checkers.backups.checker import NAME, restore_text
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import count, duration, instant, upper_first
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.feed.section import lag_figure
+from quorumquake.reports.figures.lag import lag_figure
 
 _ROWS: Final = {
     "full backup": "full backups",
@@ -33,7 +34,7 @@ commits of that time.</p>{% endif %}
 """
 
 
-def backup_sections(results: Results) -> list[Section]:
+def backup_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
     """Return the section, if the run had backups."""
     if not (details := results.details_of(NAME)):
         return []

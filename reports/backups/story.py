@@ -5,13 +5,15 @@ from typing import Final
 from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.stalls.repeats import add_repeats, warning_repeats
 from quorumquake.reports.story.events import lines_naming
 from quorumquake.reports.story.model import Step, Story
 
 _STALLED: Final = "stalled-checkpoint"
-OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # the prefixes of the names of its anomalies
+_OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # the prefixes of the names of its anomalies
 _BEFORE_NS: Final = 25 * SECOND  # two flushes
 _LINES: Final = 40
 _CENTRAL: Final = 8
@@ -24,7 +26,15 @@ _EVENTS: Final = {
 }
 
 
-def add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
+def tell_log_backup(story: Story, anomaly: Anomaly, _history: History, folder: RunFolder | None) -> bool:
+    """Fill the story if the anomaly is one of the log backup, and return whether it is."""
+    if not (folder and anomaly.name.startswith(_OF_LOG_BACKUP)):
+        return False
+    _add_flushes(story, anomaly, NodeLogs.open(folder))
+    return True
+
+
+def _add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     """Fill a story with the last flushes of the store that the anomaly names, or else of all stores."""
     store = anomaly.about.node
     since_ns = (anomaly.start_ns or 0) - _BEFORE_NS

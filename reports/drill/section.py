@@ -4,6 +4,7 @@ from typing import Final
 
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
@@ -23,7 +24,7 @@ _TEMPLATE: Final = """
 """
 
 
-def drill_sections(results: Results) -> list[Section]:
+def drill_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
     """Return the section, if the run was a drill."""
     table = table_of(results)
     if table is None:

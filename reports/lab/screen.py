@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.text import count
 from quorumquake.harness.records.costs import costs_of
 from quorumquake.harness.records.results import Results
@@ -15,7 +16,7 @@ _GROUPS: Final = 8
 _REMARKS: Final = 3
 
 
-def costs_screen(results: Results, *, is_simulated: bool) -> str:
+def costs_screen(results: Results) -> str:
     """Return an empty line and the table of the last groups; empty if the run was no lab, or had no fault."""
     costs = costs_of(results)
     if costs is None or not (costs.groups or costs.why_unknown):
@@ -26,7 +27,7 @@ def costs_screen(results: Results, *, is_simulated: bool) -> str:
         return f"\n\n{page.text().rstrip()}"
     lines = cost_lines(costs.groups[-_GROUPS:])
     add_table(page, lines, 1)
-    if is_simulated:
+    if parse_cluster(results.cluster).simulated:
         page.line(SIMULATION, "yellow")
     page.blank()
     for line in lines:

@@ -15,7 +15,7 @@ from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.screen import SIMULATION
 from quorumquake.reports.drill.table import shown_lines
 from quorumquake.reports.lab.words import cost_lines, sentence
-from quorumquake.reports.timeline.lab import read_marks
+from quorumquake.reports.timeline.orders import read_marks
 
 _PLOTS: Final = 20  # each takes a tenth of a second
 _TEMPLATE: Final = """

@@ -7,6 +7,7 @@ from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 
 _NAME: Final = 60  # characters
@@ -32,7 +33,7 @@ def message_lines(breach: Breach) -> list[str]:
     return [f"{instant(message.time_ns)}  {message.text}" for message in breach.messages]
 
 
-def rule_sections(results: Results) -> list[Section]:
+def rule_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
     """Return the section of the HTML report; none if the run has no record of messages."""
     if not (rules := results.rules):
         return []

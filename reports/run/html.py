@@ -6,7 +6,7 @@ template's escaping, and the page forbids itself to load anything, and to run an
 
 import functools
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from quorumquake.checkers.run.outline import LongHistory, compared_reads
 from quorumquake.checkers.run.stats import Outage
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.output_kinds import PAGE
 from quorumquake.harness.core.errors import EARLY_STOPS
@@ -70,13 +71,15 @@ from quorumquake.reports.words.verdicts import headline, leading_anomaly
 
 _FAULTS: Final = 200
 
-Sections = Callable[[Results, RunFolder], Sequence[Section]]  # returns what the features of a run add
+
+def added_sections(results: Results, folder: RunFolder) -> list[Section]:
+    """Return what the capabilities add to the report of a run."""
+    return [section for sections in declared("sections") for section in sections(results, folder)]
 
 
 def write_run_report(
     folder: RunFolder,
     history: History,
-    sections: Sections,
     *,
     trace_url: str = "",
     warning: str = "",
@@ -92,7 +95,7 @@ def write_run_report(
     results = results or RESULTS_FILE.read(folder.results, Results) or Results()
     results.warnings += [warning] if warning else []
     spec |= {"trace_url": trace_url} if trace_url else {}
-    added = sections(results, folder)
+    added = added_sections(results, folder)
     if isinstance(history, LongHistory):
         page = _render_long_run(folder, results, history, spec, added)
     else:
@@ -105,12 +108,12 @@ def write_run_report(
     return folder.report
 
 
-def write_epoch_report(epoch: EpochFolder, results: Results, history: History, sections: Sections) -> Path:
+def write_epoch_report(epoch: EpochFolder, results: Results, history: History) -> Path:
     """Write the report on one epoch of a long run into its folder, and return its path."""
     spec = SPEC_FILE.read(epoch.run.spec, Content)
     facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
     logs = NodeLogs.open(epoch.run)
-    added = sections(results, epoch.run)
+    added = added_sections(results, epoch.run)
     page = render_report(
         results, history, spec, (), logs, facts=facts, sections=added, folder=epoch.run, page=epoch.report
     )

@@ -6,7 +6,7 @@ from typing import Final
 from quorumquake.checkers.incidents.coincidences import disasters_behind, fault_sentence
 from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.run.outline import LongHistory
-from quorumquake.checkers.table.checker import WRONG_ANSWERS
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
@@ -20,13 +20,9 @@ from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.records.storm.entries import STORM_RECORD, read_storm
 from quorumquake.harness.stored.spec import spec_content
-from quorumquake.reports.backups.story import OF_LOG_BACKUP, add_flushes
 from quorumquake.reports.servers.leaders import read_leaders
 from quorumquake.reports.servers.node_logs import NodeLogs
-from quorumquake.reports.stalls.story import STUCK, add_stall
-from quorumquake.reports.storm.story import add_programs
 from quorumquake.reports.story.cause import Place, add_cause
 from quorumquake.reports.story.clues import Clue, conflict_clues, lock_clues
 from quorumquake.reports.story.crash import add_crash
@@ -40,7 +36,6 @@ from quorumquake.reports.story.record import Record
 from quorumquake.reports.story.requests import StoryRequests, ended, with_traced_timestamps
 from quorumquake.reports.story.steps import MOST_REQUESTS, request_steps
 from quorumquake.reports.story.versions import KeyVersions
-from quorumquake.reports.table.story import add_select
 from quorumquake.reports.words.verdicts import describe_anomaly, exits_in, leading_anomaly
 
 _BEFORE_NS: Final = 5 * SECOND  # how long before the first transaction a fault may count
@@ -67,8 +62,8 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
         named = Place(anomaly.about.regions)
         story.regions = sorted((place or named).regions)
         add_cause(story, anomaly, place or named, results.broken_rules())
-        if folder and STORM_RECORD.path(folder).exists():
-            add_programs(story, read_storm(folder), anomaly.end_ns or 0)
+        for amend in declared("story_additions") if folder else ():
+            amend(story, anomaly, folder)
     except Exception as error:  # noqa: BLE001 (the verdict and its proof stand without the story)
         story.missing.append(f"The story is incomplete: {type(error).__name__}: {printable(str(error))}.")
     return story
@@ -95,7 +90,7 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
     if end := next((server_exit for server_exit in exits_in(results) if server_exit.is_reported_by(anomaly)), None):
         add_crash(story, end, anomaly.about.regions, faults_of(common), NodeLogs.open(folder) if folder else None)
         return None
-    if _fill_from_logs(story, anomaly, folder, history):
+    if any(tell(story, anomaly, history, folder) for tell in declared("stories")):
         return None
     focus = find_focus(anomaly, results, history)
     story.title += f": {focus.key}" if focus.key else ""
@@ -104,19 +99,6 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
     if folder and focus.transactions:
         return _Evidence(story, anomaly, focus, folder, history).add_all(common)
     return None
-
-
-def _fill_from_logs(story: Story, anomaly: Anomaly, folder: RunFolder | None, history: History) -> bool:
-    """Fill the story of an anomaly that the logs explain better than the trace. Return False for any other."""
-    if anomaly.name in STUCK and folder:
-        add_stall(story, anomaly, NodeLogs.open(folder))
-    elif anomaly.name.startswith(OF_LOG_BACKUP) and folder:
-        add_flushes(story, anomaly, NodeLogs.open(folder))
-    elif anomaly.name in WRONG_ANSWERS:
-        add_select(story, anomaly, history, NodeLogs.open(folder) if folder else None)
-    else:
-        return False
-    return True
 
 
 class _Evidence:

@@ -10,6 +10,7 @@ from quorumquake.checkers.stalls.checker import NAME
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.figures import plots
 from quorumquake.reports.stalls.words import probe_gist
@@ -23,7 +24,7 @@ begin after the final reads.{% if hidden %} {{ hidden }} more with shorter outag
 """
 
 
-def availability_sections(results: Results) -> list[Section]:
+def availability_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
     """Return the section, if the run had probes."""
     details = results.details_of(NAME)
     if not (rows := details.get("availability")):

@@ -8,6 +8,8 @@ from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.checkers.stalls.explain import last_error
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.stalls.repeats import Repeat, add_repeats, region_repeats, warning_repeats
 from quorumquake.reports.story.events import region_events, region_lines
@@ -35,6 +37,14 @@ _OTHERS: Final = {
     _DESTROYED: "destroyed its replica",
     '["asking delegate to stop"]': "began to wait for the source of a merge",
 }
+
+
+def tell_stall(story: Story, anomaly: Anomaly, _history: History, folder: RunFolder | None) -> bool:
+    """Fill the story if the anomaly is a stall, and return whether it is."""
+    if not (folder and anomaly.name in STUCK):
+        return False
+    add_stall(story, anomaly, NodeLogs.open(folder))
+    return True
 
 
 def add_stall(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:

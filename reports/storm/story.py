@@ -4,15 +4,18 @@ from typing import Final
 
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import instant, printable
-from quorumquake.harness.records.storm.entries import RangeProgram, StormRecord
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.storm.entries import STORM_RECORD, RangeProgram, read_storm
 from quorumquake.reports.story.model import Step, Story, StoryFault
 
 _TEXT: Final = 1_000  # characters
 
 
-def add_programs(story: Story, record: StormRecord, time: int) -> None:
-    """Add the last programs before a time, and the steps of the latest one."""
-    programs = record.leading_to(story.regions, time)
+def add_programs(story: Story, anomaly: Anomaly, folder: RunFolder) -> None:
+    """Add the last programs of a storm before the anomaly, and the steps of the latest one."""
+    time = anomaly.end_ns or 0
+    programs = read_storm(folder).leading_to(story.regions, time) if STORM_RECORD.path(folder).exists() else ()
     if not programs:
         return
     story.touching = [*map(_as_fault, programs), *story.touching]

@@ -7,6 +7,7 @@ import msgspec
 from quorumquake.checkers.table.checker import Tally
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ENGINE_READS
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.table.selects import KIND_WORDS, TABLE
@@ -47,7 +48,7 @@ class Selects(NamedTuple):
         return f"selects did not use {listed(missing, 'or')}" if missing else ""
 
 
-def table_sections(results: Results) -> list[Section]:
+def table_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
     """Return the section on the selects; none unless the workload is ``table``."""
     if (selects := Selects.of(results)) is None:
         return []

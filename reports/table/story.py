@@ -4,11 +4,13 @@ import math
 import re
 from typing import Final
 
+from quorumquake.checkers.table.checker import WRONG_ANSWERS
 from quorumquake.harness.core.op import label_of
 from quorumquake.harness.core.text import instant, upper_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.table.selects import kind_words
 from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.story.events import lines_naming, region_events, region_lines
@@ -21,6 +23,14 @@ _STARTED: Final = "Welcome to TiKV"
 _LOADED: Final = "Active"
 _EVENTS: Final = 6
 _LINES: Final = 40
+
+
+def tell_select(story: Story, anomaly: Anomaly, history: History, folder: RunFolder | None) -> bool:
+    """Fill the story if the anomaly is a wrong answer of the coprocessor, and return whether it is."""
+    if anomaly.name not in WRONG_ANSWERS:
+        return False
+    add_select(story, anomaly, history, NodeLogs.open(folder) if folder else None)
+    return True
 
 
 def add_select(story: Story, anomaly: Anomaly, history: History, logs: NodeLogs | None) -> None:

@@ -37,7 +37,7 @@ from quorumquake.reports.timeline.blocks import (
     pack_versions,
 )
 from quorumquake.reports.timeline.hits import HitFinder, Hits
-from quorumquake.reports.timeline.lab import lab_rows, read_marks
+from quorumquake.reports.timeline.orders import lab_rows, read_marks
 from quorumquake.reports.timeline.scene import KeptOperations, Scene, find_invocations, select_operations
 from quorumquake.reports.timeline.servers import describe_servers, read_drill_rows
 from quorumquake.reports.words.operations import Traces

@@ -11,8 +11,7 @@ import pytest
 
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.cli.parser import cli, invoke
-from quorumquake.harness.config.command_options import ONLY_IN_LAB
-from quorumquake.harness.config.options import IN_FILE
+from quorumquake.harness.config.options import IN_FILE, RESERVED
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import plan_run
@@ -226,7 +225,7 @@ RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params 
 def test_every_key_of_the_file_is_an_option():
     once = {"--details", "--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
     once |= {"--kv-binary", "--pd-binary", "--jobs", "--watch", "--port"}
-    assert {f"--{key}" for key in IN_FILE if key not in ONLY_IN_LAB} == set(RUN) - once
+    assert {f"--{key}" for key in IN_FILE if key not in RESERVED} == set(RUN) - once
 
 
 def test_the_scenario_in_the_documentation_is_valid(tmp_path):

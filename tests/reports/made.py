@@ -14,14 +14,12 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Verdict
-from quorumquake.harness.feature import sections_of
-from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.html import added_sections, render_report
 
 ACCOUNTS, BALANCE = 8, 100
 
@@ -137,7 +135,7 @@ def spec(**changes: Any) -> dict[str, Any]:
 
 def page(judged: Results, history: History, **changes: Any) -> str:
     """The report of a run with these options."""
-    return render_report(judged, history, spec(**changes), sections=sections_of(FEATURES)(judged, RunFolder(Path())))
+    return render_report(judged, history, spec(**changes), sections=added_sections(judged, RunFolder(Path())))
 
 
 def verdicts(*anomalies: Anomaly) -> list[Verdict]:

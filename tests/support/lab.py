@@ -13,7 +13,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.lab.desk import DESK, Desk
 from quorumquake.harness.lab.plan import lab_spec
-from quorumquake.harness.records.lab import Answer, Inject, LabOrder, Menu
+from quorumquake.harness.records.orders import Answer, Inject, LabOrder, Menu
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from tests.support.labs import QUICK_ELECTIONS

@@ -9,7 +9,7 @@ import time
 import httpx
 import pytest
 
-from quorumquake.harness.records.lab import Address
+from quorumquake.harness.records.orders import Address
 
 PATIENCE_S = 300  # for each condition, on a busy machine
 COMMAND = (sys.executable, "-m", "quorumquake")

@@ -22,7 +22,8 @@ from quorumquake.checkers.fuzz.programs import FEED_STALLED, Violation
 from quorumquake.checkers.fuzz.requests.history import ABSENT, Exchange, History, shown
 from quorumquake.checkers.fuzz.requests.state import State
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.records.feed import Attempt, Opened, Outcome, Row, RowKind
+from quorumquake.harness.records.commits import Attempt, Outcome, RowKind
+from quorumquake.harness.records.feed import Opened, Row
 from quorumquake.harness.records.fuzz.requests import Message
 
 _KINDS: Final[dict[str, RowKind]] = {

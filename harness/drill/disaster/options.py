@@ -63,7 +63,7 @@ def refuse(spec: RunSpec, workload: Payments) -> None:
         raise UsageError(f"{name} needs a run of its own, without an upgrade: use `quorumquake drill --only`")
     if spec.docker is None:
         raise UsageError(f"{name} destroys its cluster, so it needs --cluster docker, which creates one for each run")
-    if others := [f"--{option}" for option in _RULED_OUT if getattr(spec, RUN[option].field)]:
+    if others := [f"--{option}" for option in _RULED_OUT if option in RUN and getattr(spec, RUN[option].field)]:
         raise UsageError(f"{name} does not go together with {listed(others)}")
     if spec.client != "client-go" or spec.docker.api_v2:
         raise UsageError(f"{name} needs --client client-go, and API version 1")

@@ -44,6 +44,7 @@ class Disasters(DeepRun):
     """A drill of one disaster with short timers. It is no deep run: TiKV keeps its limits for the Raft log."""
 
     name = title = "disasters"
+    rank = 8
     shortest_s = 120
 
     def spec(self, order: RoundOrder) -> RunSpec:

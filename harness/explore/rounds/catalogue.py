@@ -1,28 +1,15 @@
-"""The sorts of rounds. They are loaded by name, because a capability such as ``backups`` has its own folder."""
+"""The sorts of rounds that the capabilities declare."""
 
-from pkgutil import resolve_name
+from operator import attrgetter
 from typing import Final
 
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.explore.rounds.sort import Sort
 from quorumquake.harness.explore.rounds.tally import Recipe
 
-# A search first tries each sort once, in this order. After the bank, the order follows the findings per minute.
-_NAMES: Final = (
-    "explore.rounds.sorts.added_bank:AddedBank",
-    "explore.rounds.sorts.follow_up:FollowUp",
-    "explore.rounds.sorts.single_requests:SingleRequests",
-    "storm.rounds:Storms",
-    "explore.rounds.sorts.focused:Focused",
-    "explore.rounds.sorts.programs:Programs",
-    "backups.rounds:WithBackups",
-    "explore.rounds.sorts.outage:WithOutage",
-    "drill.disaster.rounds:Disasters",
-    "table.rounds:Tables",
-    "explore.rounds.sorts.guided:Guided",  # the usual sort, which must stay last
-)
-SORTS: Final[tuple[Sort, ...]] = tuple(resolve_name(f"quorumquake.harness.{name}")() for name in _NAMES)
+SORTS: Final[tuple[Sort, ...]] = tuple(sorted((sort() for sort in declared("rounds")), key=attrgetter("rank")))
 
 
 def sort_of(recipe: Recipe) -> Sort:

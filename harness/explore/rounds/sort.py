@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, NamedTuple
 
 from quorumquake.harness.config.command_options import OF_RULES
-from quorumquake.harness.config.options import ADVISORY, SERVERS
+from quorumquake.harness.config.options import ADVISORY, SERVERS, RunSpec
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.explore.rounds.guide import Guide
@@ -75,6 +75,7 @@ class Sort(ABC):
 
     Attributes:
         name: its name in tallies, which must never change.
+        rank: a search first tries each sort once, the lowest first. After the bank, it follows the findings per minute.
         title: its rounds, for the user.
         trials: the trials that its rounds consist of. ``--only-new`` leaves known bugs' triggers out of them.
         own_nemeses: nemeses that no other sort may draw. A search without ``--nemesis`` has them.
@@ -87,6 +88,7 @@ class Sort(ABC):
     """
 
     name: ClassVar[str]
+    rank: ClassVar[int] = 50
     title: ClassVar[str]
     trials: ClassVar[Trials]
     own_nemeses: ClassVar[tuple[str, ...]] = ()
@@ -119,6 +121,11 @@ class Sort(ABC):
     def is_possible_with(self, given: Mapping[str, Any]) -> bool:
         """Return whether the user's options allow this sort."""
         return given.keys().isdisjoint(self.ruled_out_by)
+
+    def nemeses_for_all(self, spec: RunSpec) -> tuple[str, ...]:
+        """Return the nemeses that every sort may draw, because the user has given all rounds this sort's option."""
+        del spec
+        return ()
 
     def is_only_sort(self, turn: Turn) -> bool:
         """Return whether the user has asked for this sort alone. It then takes every round."""

@@ -29,7 +29,6 @@ from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.network_faults import ZoneLoss
 from quorumquake.nemesis.registry import NemesisOption, expand, select, why_unavailable
-from quorumquake.nemesis.storage_faults import StorageFault
 
 
 class EngineSurvey(msgspec.Struct, frozen=True):
@@ -99,8 +98,8 @@ def _possible_nemeses(sample: RoundOrder, spec: RunSpec) -> tuple[tuple[str, ...
     """Return the wanted nemeses that work on this machine, and a sentence for each other one."""
     assert spec.docker is not None
     of_labels = (ZoneLoss.kind,) if spec.docker.topology else ()
-    of_backups = (StorageFault.kind,) if spec.backups else ()
-    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *of_backups, *reserved_nemeses()))
+    of_options = [name for sort in SORTS for name in sort.nemeses_for_all(spec)]
+    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *of_options, *reserved_nemeses()))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     replicas = replicas_of(spec.docker)
     if "nemesis" in sample.given:

@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.records.feed import RowKind
+from quorumquake.harness.records.commits import RowKind
 from quorumquake.harness.records.fuzz.requests import Sent
 
 KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next

@@ -1,4 +1,4 @@
-// What the command sends. harness/records/live.py and lab.py explain each field. Times are in seconds.
+// What the command sends. harness/records/live.py and orders.py explain each field. Times are in seconds.
 
 declare namespace Live {
   interface Node {

@@ -21,17 +21,8 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records import backups
-from quorumquake.harness.records.backups import (
-    BACKUPS,
-    Announced,
-    Flushed,
-    Found,
-    Ingested,
-    Restored,
-    Settled,
-    Summed,
-)
-from quorumquake.harness.records.feed import ABSENT, Attempt, Began, Complete, Outcome
+from quorumquake.harness.records.backups import BACKUPS, Announced, Flushed, Found, Ingested, Restored, Summed
+from quorumquake.harness.records.commits import ABSENT, Attempt, Began, Complete, Outcome, Settled
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.run.story import build_story
 

@@ -11,23 +11,19 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.harness.records.feed import (
+from quorumquake.harness.records.commits import (
     END,
-    FEED,
     Attempt,
     Began,
-    Closed,
     Complete,
-    Opened,
     Outcome,
     Read,
-    Received,
-    Row,
     SafePoint,
     Stuck,
     Tick,
     brief,
 )
+from quorumquake.harness.records.feed import FEED, Closed, Opened, Received, Row
 
 HISTORY = History.from_ops([Op(0, 1, 0, INVOKE, "write", 1), Op(1, 2, 0, OK, "write", 1, ext={"start_ts": 20})])
 READY = Row("initialized")

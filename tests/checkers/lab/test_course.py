@@ -6,7 +6,7 @@ from quorumquake.checkers.lab.course import Course
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.costs import Group
 from quorumquake.harness.records.drill.entries import Ended
-from quorumquake.harness.records.lab import Rate
+from quorumquake.harness.records.orders import Rate
 
 
 def group(start, end, why_unsettled="", *, is_over=True):

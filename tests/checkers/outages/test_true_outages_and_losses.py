@@ -21,7 +21,7 @@ from quorumquake.harness.gate.limits import GateLimit, limited
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.records.costs import costs_of
 from quorumquake.harness.records.drill.table import table_of
-from quorumquake.harness.records.lab import End
+from quorumquake.harness.records.orders import End
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario

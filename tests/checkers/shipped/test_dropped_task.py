@@ -12,7 +12,7 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.backups import BACKUPS
-from quorumquake.harness.records.feed import Began, Tick
+from quorumquake.harness.records.commits import Began, Tick
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 

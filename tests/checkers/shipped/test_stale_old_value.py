@@ -17,6 +17,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest
 from quorumquake.harness.records import feed
+from quorumquake.harness.records.commits import END, Attempt, Began, Tick
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from tests.support.request_traces import write_trace
 
@@ -78,11 +79,11 @@ def entries(old_value):
     for (start_ts, commit_ts, value), old in zip(versions, ("first", "second", old_value), strict=True):
         rows.append(feed.Row("committed", "k", start_ts, commit_ts, value=value, old_value=old))
     return [
-        feed.Began(10, {"k": "first"}, "p/"),
-        *(feed.Attempt(start_ts, {"k": value}) for start_ts, _, value in versions),
-        feed.Opened(1, "", feed.END, 10, 7, "kv1"),
+        Began(10, {"k": "first"}, "p/"),
+        *(Attempt(start_ts, {"k": value}) for start_ts, _, value in versions),
+        feed.Opened(1, "", END, 10, 7, "kv1"),
         feed.Received(1, 0, rows[:1]),
-        feed.Tick(100, 50, is_main_phase=True),
+        Tick(100, 50, is_main_phase=True),
         feed.Received(1, 1, rows[1:]),
         feed.Received(1, 2, [], 50),
     ]

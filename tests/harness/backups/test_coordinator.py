@@ -15,7 +15,7 @@ from quorumquake.harness.core.record import Writer
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.records import backups
-from quorumquake.harness.records.feed import Attempt, Complete, Outcome
+from quorumquake.harness.records.commits import Attempt, Complete, Outcome
 
 PREFIX = b"qq/bank/1/"
 BOUND_MS = 30_000

@@ -10,9 +10,8 @@ from hypothesis import strategies as st
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.cluster_choice import parse_cluster
-from quorumquake.harness.config.command_options import ONLY_IN_LAB
 from quorumquake.harness.config.given_options import read_file
-from quorumquake.harness.config.options import IN_FILE, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import IN_FILE, RESERVED, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec, spec_of
 from tests.support.properties import examples
@@ -44,7 +43,7 @@ def parse(line: str) -> RunSpec:
     words = shlex.split(line)
     assert words[:2] == ["quorumquake", "run"]
     params = cli.commands["run"].make_context("run", words[2:]).params
-    typed = {name: params[name.replace("-", "_")] for name in IN_FILE if name not in ONLY_IN_LAB}
+    typed = {name: params[name.replace("-", "_")] for name in IN_FILE if name not in RESERVED}
     return spec_of(params["workload"], {name: value for name, value in typed.items() if value is not None}, {})
 
 

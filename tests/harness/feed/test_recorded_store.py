@@ -8,10 +8,10 @@ import pytest
 from quorumquake.cluster.api.errors import Aborted, Undetermined, WriteConflict
 from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sim.client import SimTxn
-from quorumquake.harness.commit_record.record import FeedRecord
+from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.commit_record.store import MOST_KEYS, RecordedStore, Recording
 from quorumquake.harness.core.record import Writer
-from quorumquake.harness.records.feed import ABSENT, END, Attempt, Outcome, Read, SafePoint, brief
+from quorumquake.harness.records.commits import ABSENT, END, Attempt, Outcome, Read, SafePoint, brief
 from tests.harness.feed.bed import PREFIX, on_cluster, write
 
 VALUE = brief(b"1")
@@ -19,7 +19,7 @@ VALUE = brief(b"1")
 
 def recorded(store, garbage_limit=0):
     entries = []
-    record = FeedRecord(PREFIX, entries.append)
+    record = CommitRecord(PREFIX, entries.append)
     return RecordedStore(store, lambda: Recording(record, 1, garbage_limit)), entries
 
 
@@ -67,7 +67,7 @@ async def test_only_a_definite_error_is_an_outcome(cluster):
 
 @on_cluster
 async def test_no_commit_is_sent_without_its_attempt(cluster):
-    record = FeedRecord(PREFIX, Writer(Path(__file__, "impossible")).add)
+    record = CommitRecord(PREFIX, Writer(Path(__file__, "impossible")).add)
     store = RecordedStore(cluster.store("client"), lambda: Recording(record, 1, 0))
     with pytest.raises(Aborted, match="cannot record the commit"):
         await write(store, b"p/a")

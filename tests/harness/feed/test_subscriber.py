@@ -7,12 +7,13 @@ import pytest
 
 from quorumquake.cluster.api.feed import FeedLock, FeedMessage, FeedRow
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.harness.commit_record.record import FeedRecord
+from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.feed.connection import PAGE, FeedConnection
 from quorumquake.harness.feed.service_safe_point import ServiceSafePoint
 from quorumquake.harness.feed.subscriber import GUEST_PATIENCE_S, Subscriber
-from quorumquake.harness.records.feed import END, Opened, Read, Received, SafePoint, Stuck, Tick
+from quorumquake.harness.records.commits import END, Read, SafePoint, Stuck, Tick
+from quorumquake.harness.records.feed import Opened, Received
 from tests.harness.feed.bed import PREFIX, on_cluster, write
 
 
@@ -25,7 +26,7 @@ class Guest(Layer):
         self.holds = []
         self.warnings = []
         self.entries = []
-        record = FeedRecord(PREFIX, self.entries.append)
+        record = CommitRecord(PREFIX, self.entries.append)
         connection = FeedConnection(self, record, others_may_collect=True)
         self.subscriber = Subscriber(
             connection, Streams(1)("feed"), ServiceSafePoint(self, "ours", self.warnings.append)
@@ -144,7 +145,7 @@ async def test_a_server_without_a_feed_ends_it_at_once(cluster):
 async def test_some_subscriptions_get_false_starts_of_each_kind_and_length(cluster):
     store = Layer(cluster.store("subscriber"))
     store.subscribe = lambda *arguments: asyncio.sleep(0, arguments[3:])
-    connection = FeedConnection(store, FeedRecord(PREFIX, print), others_may_collect=False, false_starts=Streams(1)())
+    connection = FeedConnection(store, CommitRecord(PREFIX, print), others_may_collect=False, false_starts=Streams(1)())
     firsts = [first for _ in range(300) for first in await connection.subscribe(b"a", b"b", 1)]
     assert 50 < len(firsts) < 150
     assert {first.ending for first in firsts} == {"region", "request", "stream"}

@@ -7,7 +7,7 @@ import pytest
 
 from quorumquake import EnvironmentFailure, UsageError
 from quorumquake.harness.lab.addresses import RunningLab, find_lab, published
-from quorumquake.harness.records.lab import Address
+from quorumquake.harness.records.orders import Address
 
 FIRST, SECOND = RunningLab(Address(1, "one"), "payments"), RunningLab(Address(2, "two"), "bank")
 

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
+from quorumquake.checkers.drill.recent import Recent
 from quorumquake.checkers.lab import costs as measuring
-from quorumquake.checkers.lab.recent import Recent
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
@@ -14,7 +14,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab import costs_so_far
 from quorumquake.harness.lab.costs_so_far import CostsSoFar
 from quorumquake.harness.records.costs import COSTS, costs_of
-from quorumquake.harness.records.lab import End, Heal, SetRate, WriteNote
+from quorumquake.harness.records.orders import End, Heal, SetRate, WriteNote
 from quorumquake.reports.lab.words import AT_THE_END, NOT_YET, live_cost
 from tests.support.lab import SMALL, inject, run_lab
 from tests.support.virtual_clock import VirtualClock

@@ -11,7 +11,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.live.snapshots import read_snapshot
-from quorumquake.harness.records.lab import LAB, End, Heal, Inject, Note, Rate, SetRate, WaitFor, WriteNote
+from quorumquake.harness.records.orders import LAB, End, Heal, Inject, Note, Rate, SetRate, WaitFor, WriteNote
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.nemesis.process_faults import Pause
 from quorumquake.nemesis.registry import FAULTS

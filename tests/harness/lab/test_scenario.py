@@ -9,7 +9,7 @@ import pytest
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.records.lab import End, Heal, Inject, SetRate, WaitFor, WriteNote
+from quorumquake.harness.records.orders import End, Heal, Inject, SetRate, WaitFor, WriteNote
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario

@@ -21,8 +21,8 @@ from quorumquake.harness.live.server import MOST_CONNECTIONS, with_page
 from quorumquake.harness.live.server_board import MOST_EARLIER, Board
 from quorumquake.harness.live.server_routes import LARGEST_BODY
 from quorumquake.harness.live.snapshots import write_snapshot
-from quorumquake.harness.records.lab import Answer, Heal, Menu
 from quorumquake.harness.records.live import Snapshot
+from quorumquake.harness.records.orders import Answer, Heal, Menu
 from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announcement, Announcer
 from tests.support.labs import http_client, until
 from tests.support.needs import need_program

@@ -13,7 +13,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.costs import costs_of
 from quorumquake.harness.records.drill.table import table_of
-from quorumquake.harness.records.lab import End, Heal
+from quorumquake.harness.records.orders import End, Heal
 from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge

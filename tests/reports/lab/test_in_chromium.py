@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.harness.records.lab import End, SetRate, WriteNote
+from quorumquake.harness.records.orders import End, SetRate, WriteNote
 from tests.reports.browser import launch, settle, visit
 from tests.reports.drill.test_in_chromium import TOO_WIDE
 from tests.support.lab import SMALL, inject, run_lab

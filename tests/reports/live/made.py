@@ -12,8 +12,8 @@ from playwright.sync_api import Locator, Page
 from quorumquake.harness.lab.desk import Desk
 from quorumquake.harness.live.server import _serving
 from quorumquake.harness.live.server_routes import Site
-from quorumquake.harness.records.lab import LOOPBACK, Address, Answer, Form, FormField, LabOrder, Menu
 from quorumquake.harness.records.live import Snapshot, View
+from quorumquake.harness.records.orders import LOOPBACK, Address, Answer, Form, FormField, LabOrder, Menu
 
 MARKUP = "<img src=x onerror=alert(1)>"
 SERVERS = ["pd", "kv"]

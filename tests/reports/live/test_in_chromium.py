@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
-from quorumquake.harness.records.lab import Answer, End, Heal, SetRate
 from quorumquake.harness.records.live import Cost, EndedRun, Finding, Mark, Snapshot, View
+from quorumquake.harness.records.orders import Answer, End, Heal, SetRate
 from tests.reports.browser import visit
 from tests.reports.live.made import MARKUP, press, served, tile
 from tests.support.live import simulated_snapshots

@@ -20,6 +20,7 @@ class AddedBank(DeepRun):
     """A guided round whose workload is the bank. The first one has partitions, kills and clock faults."""
 
     name = "bank"
+    rank = 0
     title = "the bank"
     is_urgent = True
     shortest_s = 60

@@ -87,6 +87,7 @@ class Focused(DeepRun):
     """A round that repeats one kind of Raft fault. The kinds take turns."""
 
     name = "focused"
+    rank = 4
     title = "repeated Raft faults"
     ruled_out_by = (*WITH_SETTINGS, "pd", "kv", "replicas", "tick-ms")  # the faults need their own tick and replicas
     theme_phrase = "(only {})"

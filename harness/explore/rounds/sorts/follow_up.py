@@ -51,6 +51,7 @@ class FollowUp(DeepRun):
     """A variant of the first round that broke a new rule. The recipe keeps its sort, which then runs the variant."""
 
     name = "follow-up"
+    rank = 1
     title = "variants of a broken rule"
     is_urgent = True
 

@@ -35,6 +35,7 @@ class Guided(DeepRun):
     """A new recipe, or a variant of a round that reached rare states."""
 
     name = "guided"
+    rank = 100  # the usual sort, which must be last
     title = "other workloads"
     weight = 2  # only this sort draws most of the workloads and nemeses
     shortest_s = 60

@@ -92,6 +92,7 @@ class WithOutage(DeepRun):
     """A round in which one server fails for a long time, after up to two other nemeses."""
 
     name = "outage"
+    rank = 7
     title = "outages"
     own_nemeses = (OUTAGE,)
     shortest_s = 130  # ``length_s`` cannot be shortened

@@ -27,6 +27,7 @@ class Programs(Sort):
     """A search for failing programs. Half of these rounds have the change feed, and half have faults."""
 
     name = "programs"
+    rank = 5
     title = "programs of fuzz"
     trials = "programs"
     overhead_s = 25

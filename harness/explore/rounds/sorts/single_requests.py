@@ -31,6 +31,7 @@ class SingleRequests(Programs):
     """
 
     name = "single-requests"
+    rank = 2
     title = SINGLE_REQUESTS
     ruled_out_by = (SMALL_LIMITS,)  # a store would refuse requests, drop locks or split regions by itself
     shortest_s = 60  # enough for most of the mutants that this sort finds

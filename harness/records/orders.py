@@ -1,4 +1,7 @@
-"""The orders of a lab, their answers, and the entries of ``lab.jsonl``. Times are ns on the history's clock."""
+"""The orders that a user gives on the live page, their answers, and the entries of ``lab.jsonl``.
+
+Times are ns on the history's clock.
+"""
 
 from typing import Any, Final, Literal
 

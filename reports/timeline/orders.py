@@ -7,7 +7,7 @@ from typing import Final, Literal, NamedTuple
 from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.costs import costs_of
-from quorumquake.harness.records.lab import LAB, Note
+from quorumquake.harness.records.orders import LAB, Note
 from quorumquake.harness.records.results import Results
 
 _MOST: Final = 2_000

@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from quorumquake.checkers.shipped.log_backup import FLUSH_DONE, STARTED, log_shows, logged_s, origin_of
+from quorumquake.checkers.shipped.backups.log import FLUSH_DONE, STARTED, log_shows, logged_s, origin_of
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.stored_keys import decode_key
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.backups import BACKUPS
-from quorumquake.harness.records.feed import Began, Tick
+from quorumquake.harness.records.commits import Began, Tick
 
 _DROPPED: Final = b"backup stream unregister task"
 _REGISTERED: Final = b"finish register backup stream ranges"

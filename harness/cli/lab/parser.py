@@ -8,11 +8,12 @@ import click
 
 from quorumquake.harness.cli.click_options import CONFIG, load, takes, with_run_images
 from quorumquake.harness.cli.help_layout import CommandGroup, GroupedCommand
-from quorumquake.harness.config.command_options import BINARIES, DETAILED_OUTPUT, LAB_PAGE, OF_LAB, PAGE
+from quorumquake.harness.config.command_options import BINARIES, DETAILED_OUTPUT, PAGE
 from quorumquake.harness.config.option_types import PAIRS
 from quorumquake.harness.config.options import OUTPUT
 from quorumquake.harness.core.errors import ExitCode, UsageError, similar_name, unknown_name
-lazy from quorumquake.harness.records.lab import Heal, Inject, LabOrder, SetRate, WaitFor, WriteNote
+from quorumquake.harness.lab.options import LAB_PAGE, OF_LAB
+lazy from quorumquake.harness.records.orders import Heal, Inject, LabOrder, SetRate, WaitFor, WriteNote
 
 START: Final = "start"
 
@@ -55,7 +56,7 @@ def start(workload: str | None, typed: dict[str, Any], config: Path | None) -> E
     """
     if workload in lab.commands:
         raise UsageError(f"put the options behind the word {workload}")
-    return load("cli.page_commands").start(workload, with_run_images(typed, config), config)
+    return load("cli.lab.start").start(workload, with_run_images(typed, config), config)
 
 
 def _give(order: LabOrder, typed: dict[str, Any]) -> ExitCode:

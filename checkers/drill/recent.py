@@ -1,4 +1,4 @@
-"""Keeps the payments and the reads of a running lab, as long as a cost may need them. Times are in ns."""
+"""Keeps the payments and the reads of a running drill or lab, as long as a cost may need them. Times are in ns."""
 
 from collections.abc import Iterable
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from quorumquake.harness.records import feed
+from quorumquake.harness.records.commits import ABSENT, Attempt, Began, Outcome, Tick
 
 
 class Version(NamedTuple):
@@ -27,7 +28,7 @@ class FeedIndex:
     """Holds a whole record in memory, so make it only for a run with an anomaly of the feed."""
 
     def __init__(self, entries: Iterable[feed.Entry]) -> None:
-        self._began = feed.Began(0, {}, "")
+        self._began = Began(0, {}, "")
         self._values: defaultdict[str, dict[int, str]] = defaultdict(dict)  # by key and start_ts
         self._commits: dict[int, int] = {}
         self._rows: defaultdict[tuple[str, int], list[tuple[int, str]]] = defaultdict(list)
@@ -36,19 +37,19 @@ class FeedIndex:
         initialized: list[int] = []  # since the last tick
         for entry in entries:
             match entry:
-                case feed.Began():
+                case Began():
                     self._began = entry
-                case feed.Attempt():
+                case Attempt():
                     for key in entry.writes.keys() - entry.optional:
                         self._values[key][entry.start_ts] = entry.writes[key]
-                case feed.Outcome():
+                case Outcome():
                     self._commits[entry.start_ts] = entry.commit_ts
                 case feed.Opened():
                     self._stores[entry.subscription] = entry.store
                 case feed.Received():
                     self._receive(entry)
                     initialized += [entry.subscription for row in entry.rows if row.kind == "initialized"]
-                case feed.Tick():
+                case Tick():
                     self._subscribed |= dict.fromkeys(initialized, entry.time_ns)
                     initialized.clear()
 
@@ -66,7 +67,7 @@ class FeedIndex:
     def versions(self, key: str) -> list[Version]:
         """Return the versions of a key, oldest first. That of the first snapshot has the timestamp 0."""
         later = (Version(self._commits.get(start_ts, 0), value) for start_ts, value in self._values[key].items())
-        first = Version(0, self._began.values.get(key, feed.ABSENT))
+        first = Version(0, self._began.values.get(key, ABSENT))
         return [first, *sorted(each for each in later if each.commit_ts > self._began.ts)]
 
     def rows(self, key: str, start_ts: int) -> list[SentRow]:
