@@ -11,7 +11,6 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Listed, carry_out
 from quorumquake.harness.campaigns.missing_faults import announce_skipped_faults
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
 from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
@@ -31,6 +30,7 @@ from quorumquake.reports.campaigns.many_runs import runs_text
 from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.comparison import comparison_text
 from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.screen import drill_screen

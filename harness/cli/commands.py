@@ -12,7 +12,6 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.batch import run_many
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.tally import TALLY, search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.stored_run import read_results
@@ -76,6 +75,7 @@ from quorumquake.harness.stored.spec import spec_content
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.result import DRILL_RESULT, is_drill_folder
 from quorumquake.reports.index.page import find_runs, folders_with, has_rows, write_index
 from quorumquake.reports.run.html import write_file_report

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 from quorumquake.checkers.run.upgrade import UpgradeStep
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -32,6 +31,7 @@ from quorumquake.reports.compare.differences import compare_sides
 from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
 from quorumquake.reports.compare.upgrade_costs import costs_of
 from quorumquake.reports.compare.views import comparison_text, render_comparison
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.result import DRILL_RESULT
 from quorumquake.reports.statistics.measures import Basis, harness_limit, measure, measure_writes, recoveries
 from quorumquake.reports.statistics.overview import overview

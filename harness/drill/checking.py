@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.kept_results import keeps_figures
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.drill.folder import read_drill, runs_in, write_drill
 from quorumquake.harness.stored.drill import DRILL_FILE
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.result import DRILL_RESULT, DrillResult
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, show

@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.drill.folder import read_drill
 from quorumquake.harness.drill.row_pair import RowPair, payments_of
 from quorumquake.harness.drill.shifts import RELEVANT_SHARE, RISK
 from quorumquake.harness.drill.verdict import loss_phrase
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 from quorumquake.reports.drill.result import (
     ChangedSetting,

@@ -9,7 +9,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
@@ -26,6 +25,7 @@ from quorumquake.harness.records.drill.written import WrittenRow
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.result import COLUMNS, DRILL_RESULT, WORKLOAD, DrillResult
 
 

@@ -8,7 +8,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.fair_sides import for_both_sides
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RUN
 from quorumquake.harness.config.server_settings import read_settings_list
@@ -24,6 +23,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.drill import PlannedFailure
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.comparison import write_comparison_page
 from quorumquake.reports.drill.result import DrillComparison, DrillResult
 

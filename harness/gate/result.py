@@ -8,7 +8,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.text import count
@@ -16,6 +15,7 @@ from quorumquake.harness.gate.file import GateFile
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.campaigns.many_runs import outcomes_headline
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.gate.result import GATES, SUFFIX, GateEntry, GateResult
 from quorumquake.reports.terminal.first_screen import some_of
 

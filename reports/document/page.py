@@ -1,0 +1,59 @@
+"""Writes a document as one HTML file, or its blocks as a part of another page."""
+
+from collections.abc import Sequence
+from functools import partial
+from itertools import groupby
+from typing import Any
+
+from markupsafe import Markup
+
+from quorumquake.harness.core.known import Recognition
+from quorumquake.reports.document.model import Block, Command, Document, Fact, Level, Section, pieces, plain, shown
+from quorumquake.reports.pages.render import jinja_environment, render_page
+
+
+def page_of(document: Document) -> str:
+    """Return the page. It loads nothing, and has no script."""
+    blocks = shown(document.blocks, Level.PAGE)
+    return render_page(
+        "document/page",
+        document.headline,
+        document.code,
+        subject=document.about[0] if document.about else "quorumquake",
+        document=document,
+        opening=[block for block in blocks if not isinstance(block, Section)],
+        sections=[block for block in blocks if isinstance(block, Section)],
+        **_helpers(document.bugs),
+    )
+
+
+def blocks_html(blocks: Sequence[Block]) -> Markup:
+    """Return blocks for a section of another page, such as the report of a run."""
+    macros: Any = jinja_environment().get_template("document/blocks.html.j2").make_module(_helpers(()))
+    return macros.blocks(shown(blocks, Level.PAGE), 3)
+
+
+def _helpers(bugs: Sequence[Recognition | None]) -> dict[str, Any]:
+    return {
+        "bugs": bugs,
+        "groups": _groups,
+        "address": _address,
+        "pieces": partial(pieces, level=Level.PAGE),
+        "plain": partial(plain, level=Level.PAGE),
+    }
+
+
+def _groups(blocks: Sequence[Block]) -> list[tuple[str, list[Block]]]:
+    """Return each run of blocks of one kind, with the name of that kind."""
+    return [(kind, list(group)) for kind, group in groupby(blocks, _kind)]
+
+
+def _kind(block: Block) -> str:
+    if isinstance(block, Section) and block.fold:
+        return "Fold"
+    return "Pair" if isinstance(block, Fact | Command) else type(block).__name__
+
+
+def _address(link: str) -> str:
+    """Return a link that can only lead to an anchor, a file or HTTPS, even if it comes from a stored file."""
+    return link if link.startswith(("#", "./", "https://")) else f"./{link}"
