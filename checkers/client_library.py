@@ -15,7 +15,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import CLIENT_SAID, INVOKE, READBACK, Op, find_lock, transactions_in
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Validity, Verdict
+from quorumquake.harness.core.verdict import Doubt, Validity, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 
@@ -26,7 +26,7 @@ CLIENT_CHECKERS: Final = (CLIENT_ANOMALY, CLIENT_ERRORS, CLIENT_LIBRARY)  # ``--
 HALF_COMMIT: Final = "half-commit"  # the anomaly that the first ones report
 FALSE_FAILURE: Final = "false-failure"  # that of the other one
 REPEATED_WRITE: Final = "repeated-write"  # in its place with RawKV, see ``checkers.register.raw``
-NOT_READ_BACK: Final = "no commit was read back"  # a note that is no finding
+
 
 VERDICTS: Final[dict[str, Validity]] = {"unknown": "unknown", "fail": False, "ignore": True}
 Writer = str | int  # the name of a transaction in what it writes; in the bank the id of the transfer
@@ -99,7 +99,7 @@ class DroppedWrites:
         """Report the acknowledged commits whose writes were missing when a client read them again after the run."""
         calls = calls_of(history, READBACK)
         if not len(calls.invoked):
-            return Verdict(self.name, valid=True, note=NOT_READ_BACK)
+            return Verdict(self.name, valid=True, note="no commit was read back", doubts=[Doubt.NOT_READ_BACK])
         readbacks = [history.op(int(position)) for position in calls.where(calls.outcome == OK_CODE).completed]
         broken = [op for op in readbacks if op.value["missing"]]
 

@@ -22,7 +22,7 @@ from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, Checker
-from quorumquake.harness.core.verdict import Anomaly, Edge, Validity, Verdict, worst
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Edge, Validity, Verdict, worst
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.history import History
 
@@ -133,7 +133,7 @@ def _protected(checker: Checker, history: History, context: CheckContext) -> Ver
         raise
     except Exception as error:  # noqa: BLE001 (the other checkers must still run)
         crash = f"the checker crashed: {type(error).__name__}: {str(error) or 'no message'}{_place(error)}"
-        verdict = Verdict(checker.name, "unknown", note=crash)
+        verdict = Verdict(checker.name, "unknown", note=crash, doubts=[Doubt.ERROR_IN_CODE])
     verdict.took_s = time.process_time() - before
     context.report(verdict)
     return verdict

@@ -16,6 +16,7 @@ from quorumquake.cluster.api import Cluster, Store
 from quorumquake.cluster.api.store import CollectsGarbage
 from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.core.errors import EarlyStop
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Watcher, Workload
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import Op
@@ -131,7 +132,7 @@ class RunState:
     joined: Sequence[Feature] = ()
     nemesis: NemesisClient | None = None
     warnings: list[str] = field(default_factory=list)
-    stops: dict[StopMode, str] = field(default_factory=dict)  # the first reason for each way to stop
+    stops: dict[StopMode, str | EarlyStop] = field(default_factory=dict)  # the first reason for each mode
     attachments: dict[str, list[bytes]] = field(default_factory=dict)
     got_signal: Callable[[], bool] = bool
     save_scenario: Callable[[RunSpec, Sequence[str]], None] = lambda *_: None
@@ -186,7 +187,7 @@ class Run:
         """Write ``scenario.toml`` for a run that ``spec`` repeats, unlike its own. Raises EnvironmentFailure."""
         self._state.save_scenario(spec, comments)
 
-    def stop(self, how: StopMode, reason: str) -> None:
+    def stop(self, how: StopMode, reason: str | EarlyStop) -> None:
         """End the run early. Of several calls with the same ``how``, the first reason counts."""
         self._state.stops.setdefault(how, reason)
 

@@ -11,7 +11,7 @@ from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.record import BinaryRecord, Record, UnusableRecord
 from quorumquake.harness.core.text import printable, upper_first
-from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Validity, Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.records.advisory import Advisory
@@ -92,7 +92,7 @@ class AdvisoryCheck(RecordedCheck):
         how = getattr(self.spec, RUN[self.option].field)
         if how == "fail" or (how is None and self.fails_by_default and not self.spec.only_reports):
             if crash:
-                results.verdicts.append(Verdict(self.name, "unknown", note=crash))
+                results.verdicts.append(Verdict(self.name, "unknown", note=crash, doubts=[Doubt.ERROR_IN_CODE]))
             elif verdict := self._verdict_on(results, case, is_strict=how == "fail", is_damaged=bool(damage)):
                 results.verdicts.append(verdict)
         return results

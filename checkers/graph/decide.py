@@ -21,7 +21,7 @@ from quorumquake.checkers.graph.version_orders import Chains, chains_of, prefix_
 from quorumquake.checkers.models import GRID, ORDERS, TRANSACTIONAL, VISIBLE, answer, closed, is_below
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Validity, Verdict
 
 UNASKED_S: Final = 20.0  # of search for models that the user did not ask for
 
@@ -204,6 +204,7 @@ def judge_graph(
         name,
         valid=answer(models, context.asked),
         shortfall=answer(models, context.asked) == "unknown",
+        doubts=[Doubt.OUT_OF_TIME] if left else [],
         anomalies=anomalies,
         counts=dict(counts),
         models=models,

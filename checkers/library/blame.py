@@ -19,7 +19,7 @@ from quorumquake.checkers.library.mistakes import TAP, NotedMistake
 from quorumquake.checkers.run.recovery import OF_REPLICAS
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
-from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
@@ -27,7 +27,7 @@ from quorumquake.harness.records.library import UNWATCHED, Mistake
 from quorumquake.harness.records.results import Results
 
 CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
-EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
+_EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
 _SPOILED: Final = "the client proxy has rejected results by mistake, which can explain the slow recovery"
 _KILLED: Final = "a client ended during a transaction, and what the client proxy had seen of it is lost"
 
@@ -216,8 +216,11 @@ def _without_damage(verdict: Verdict, causes: Causes, context: CheckContext, dam
     broken = {model for anomaly in left for model in anomaly.rules_out}
     models = {model: valid if valid or model in broken else "unknown" for model, valid in verdict.models.items()}
     verdict = replace(verdict, anomalies=left, counts=counts, models=models, rest="unknown")
-    reason = EXCUSED if excused else _SPOILED
-    return replace(verdict, note="") if left else replace(verdict, valid="unknown", note=reason)
+    if left:
+        return replace(verdict, note="", doubts=[])
+    if excused:
+        return replace(verdict, valid="unknown", note=_EXCUSED, doubts=[Doubt.CLIENT_DAMAGE])
+    return replace(verdict, valid="unknown", note=_SPOILED, doubts=[])
 
 
 def _as_damage(anomaly: Anomaly, mistake: Mistake, cases: int) -> Anomaly:

@@ -32,7 +32,7 @@ import numpy as np
 from quorumquake.checkers.anomalies import rank
 from quorumquake.checkers.arrays import first_of_each, grouped, last_where, running_maximum
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
-from quorumquake.checkers.models import LINEARIZABLE, OF_REGISTERS, answer, closed
+from quorumquake.checkers.models import LINEARIZABLE, OF_REGISTERS, SEQUENTIAL, answer, closed
 from quorumquake.checkers.register.columns import (
     CAS,
     KV_F,
@@ -56,7 +56,7 @@ from quorumquake.checkers.register.search import (
 )
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.verdict import Validity, Verdict, worst
+from quorumquake.harness.core.verdict import Doubt, Validity, Verdict, worst
 
 
 class Disorder(NamedTuple):
@@ -290,6 +290,7 @@ def verdict_on(
     """Return the verdict on all models of registers. ``notes`` says by model why it may be unknown."""
     models = closed({**dict.fromkeys(OF_REGISTERS, "unknown"), **decided})
     left = dict.fromkeys(note for model, note in notes.items() if models[model] == "unknown")
+    is_late = decided.get(LINEARIZABLE) == "unknown" or (SEQUENTIAL in context.asked and SEQUENTIAL in notes)
     return Verdict(
         name,
         valid=answer(models, context.asked),
@@ -297,6 +298,7 @@ def verdict_on(
         counts=dict(evidence.counts),
         models=models,
         note="; ".join(left),
+        doubts=[Doubt.OUT_OF_TIME] if is_late else [],
         shortfall=answer(models, context.asked) == "unknown",
     )
 

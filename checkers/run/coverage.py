@@ -23,7 +23,7 @@ from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import NEMESIS, OPEN_US, READ, WORKLOAD_ERROR, transactions_in
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.core.user_errors import MISTAKES
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Doubt, Verdict
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.fault_table import OUTAGE, OUTAGE_KINDS
 from quorumquake.harness.history.faults import InjectedFault, faults_of
@@ -32,7 +32,6 @@ from quorumquake.harness.history.request_notes import count_request_faults
 from quorumquake.harness.records.drill.disasters import DISASTER, SITE_LINK
 
 LEAST_PER_S: Final = 2  # successful operations in the main phase, on average
-TOO_FEW_IN_MAIN: Final = "successful operations in the main phase"  # part of the reason for that unknown verdict
 MOST_INFO: Final = 0.2  # share of operations with an unknown outcome, which can hide anything
 _FIRST_LOOK: Final = 200  # operations; most runs have an overlap among these
 
@@ -168,25 +167,28 @@ class Coverage:
         tried = {fault.kind for fault in injected}
         faults = {name: kinds for name, kinds in self._faults.items() if not self._only_tried or tried & {*kinds}}
         proofs = FaultProofs(injected, faults, self._optional, self._named)
-        reasons = []
+        reasons: dict[str, Doubt] = {}
         if main < least_main:
-            reasons.append(f"{main} {TOO_FEW_IN_MAIN}, at least {least_main} required")
+            reasons[f"{main} successful operations in the main phase, at least {least_main} required"] = (
+                Doubt.FEW_OPERATIONS
+            )
         if final < self._final:
-            reasons.append(f"{final} successful operations in the final phase, at least {self._final} required")
+            reason = f"{final} successful operations in the final phase, at least {self._final} required"
+            reasons[reason] = Doubt.FEW_FINAL_READS
         if shown.unfinished:
-            reasons.append(shown.unfinished)
-        reasons += proofs.missing()
+            reasons[shown.unfinished] = Doubt.FEW_FINAL_READS
+        reasons |= dict.fromkeys(proofs.missing(), Doubt.FAULT_MISSED)
         if missing := modes_missed(modes, self._modes):
-            reasons.append(f"requested, but never happened: {', '.join(missing)}")
+            reasons[f"requested, but never happened: {', '.join(missing)}"] = Doubt.NEVER_HAPPENED
         if mistake:
-            reasons.append(f"the workload could not carry out an operation: {mistake}")
+            reasons[f"the workload could not carry out an operation: {mistake}"] = Doubt.ERROR_IN_CODE
         if share > MOST_INFO:
             reason = f"{share:.0%} of the operations have an unknown outcome, at most {MOST_INFO:.0%} allowed"
             first = "" if mistake else shown.first_error
-            reasons.append(f"{reason} (the first error: {first})" if first else reason)
+            reasons[f"{reason} (the first error: {first})" if first else reason] = Doubt.UNKNOWN_OUTCOMES
         if main and not shown.overlapped:
-            reasons.append(_NO_OVERLAP + (_CONNECTIONS if self._overlap == "transactions" else ""))
-        reasons += proofs.doubts()
+            reasons[_NO_OVERLAP + (_CONNECTIONS if self._overlap == "transactions" else "")] = Doubt.NO_OVERLAP
+        reasons |= dict.fromkeys(proofs.doubts(), Doubt.FAULTS_UNVERIFIED)
         details = {"ok_main": main, "ok_final": final, "info_share": share, **proofs.details(), "modes": modes}
         if requests := count_request_faults(injected):
             details["requests"] = requests
@@ -196,6 +198,7 @@ class Coverage:
             details=details,
             note="; ".join(reasons) or proofs.note(),
             shortfall=not mistake,
+            doubts=list(dict.fromkeys(reasons.values())),
         )
 
     def _has_overlap(self, history: History, begin_of_final: int) -> bool:

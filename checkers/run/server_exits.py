@@ -12,7 +12,7 @@ from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Validity, Verdict
 from quorumquake.harness.history.fault_table import kind_row, kinds_where
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
@@ -89,6 +89,7 @@ class ServerExits:
             note="; ".join(notes),
             rest="unknown" if down else True,
             shortfall=bool(down) and not (others or doubted),  # a crashed server stayed down
+            doubts=[Doubt.SERVER_ENDED] if valid == "unknown" or down else [],
         )
 
 

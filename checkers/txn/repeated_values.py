@@ -25,7 +25,7 @@ from quorumquake.checkers.txn.columns import ELEMENT, HIDDEN, UNREAD, MicroOps
 from quorumquake.checkers.txn.facts import Facts
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Validity, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL
 
@@ -251,6 +251,7 @@ def decide_repeated(repeated: RepeatedValues, check: Check, context: CheckContex
     verdict.models = {model: valid for model, valid in models.items() if valid != "unknown" or model in left}
     verdict.valid = answer(models, context.asked)
     verdict.note = _UNDECIDED.format(len(repeated.reads), ", ".join(left)) if left else ""
+    verdict.doubts = [Doubt.OUT_OF_TIME] if left else []
     return verdict
 
 

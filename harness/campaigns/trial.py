@@ -15,7 +15,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.findings import failure_finding, findings_of, only_falls_short, reported_findings
 from quorumquake.harness.check.pace import pace_of, timing_in
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe
+from quorumquake.harness.core.errors import ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import WORKLOAD_ERROR
 from quorumquake.harness.core.verdict import code_of
@@ -92,7 +92,7 @@ class RunTrial(Trial):
         measures, bases = measure(seen, timing, compared_reads(finished.history, self.spec.zones, results, pace))
         facts = {} if self.spec.simulated else run_facts(finished.folder)
         versions = facts.get("database") or facts.get("versions", "")
-        text = "" if results.valid is False and finished.failure.startswith(EARLY_STOPS) else finished.failure
+        text = "" if results.valid is False and results.stopped_early else finished.failure
         if not text and results.anomalies():
             incidents = incident_summary(results) if incident_words(results) else ""
             text = f"{incidents} {first_finding(results)}".lstrip()

@@ -115,4 +115,4 @@ def _unexplained(results: Results) -> Finding:
     labels = {anomaly.recognised or None for each in deciding for anomaly in each.anomalies}
     recognised = labels.pop() if len(labels) == 1 and all(each.anomalies for each in deciding) else None
     name = "anomaly" if results.valid is False else UNKNOWN
-    return Finding(name, signature, printable(notes, _SUMMARY), recognised=recognised)
+    return Finding(name, signature, printable(notes, _SUMMARY), recognised=recognised, doubts=results.doubts())

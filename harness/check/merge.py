@@ -76,7 +76,8 @@ class Merger:
             return
         shown = Counter(anomaly.name for anomaly in old.anomalies)
         old.anomalies += [anomaly for anomaly in new.anomalies if shown[anomaly.name] < SHOWN_OF_EACH]
-        old.note = new.note if (_WEIGHT[new.valid], bool(new.note)) > (_WEIGHT[old.valid], bool(old.note)) else old.note
+        if (_WEIGHT[new.valid], bool(new.note)) > (_WEIGHT[old.valid], bool(old.note)):
+            old.note, old.doubts = new.note, new.doubts
         old.shortfall = all(each.shortfall for each in (old, new) if each.valid is not True) and (
             old.shortfall or new.shortfall
         )

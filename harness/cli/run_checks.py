@@ -3,7 +3,7 @@
 import contextlib
 import math
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from quorumquake.harness.check.kept_results import has_other_history, why_kept
 from quorumquake.harness.check.parts import Checked
@@ -14,9 +14,6 @@ from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import (
-    ENDED_EARLY,
-    GAVE_UP,
-    NOT_UNDONE,
     EnvironmentFailure,
     ExitCode,
     UsageError,
@@ -42,8 +39,6 @@ from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import Pace
 from quorumquake.reports.words.verdicts import headline
-
-_CHANGED: Final = "The history has changed since the run recorded it."
 
 
 class Rechecked(NamedTuple):
@@ -90,9 +85,11 @@ def check_again(
         results.terms = terms
     if words and (save or saved.words()):  # a later reader has not typed them
         results.warnings.append(f"This verdict holds under the options of `quorumquake check`: {listed(words)}.")
+    results.history_changed = has_other_history(before, results.history_sha256) or before.history_changed
     results.warnings += _changes_in(folder, before, results)
     results.failure, results.record_sizes = before.failure, before.record_sizes  # the history does not show them
-    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
+    results.failure_kind = before.failure_kind
+    error = results.failure if results.failure_kind else ""
     if error:  # the run was incomplete, so even a valid history must not give exit code 0
         results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
     reason = "" if save else why_kept(before, results)
@@ -108,8 +105,8 @@ def _changes_in(folder: RunFolder, before: Results, results: Results) -> Iterato
     """Yield a warning if the history has changed since the run, and one if its folder has lost records."""
     if lost := lost_records(folder, before):
         yield f"The run has recorded more than its folder has now: {lost}."
-    if has_other_history(before, results.history_sha256) or _CHANGED in before.warnings:
-        yield _CHANGED
+    if results.history_changed:
+        yield "The history has changed since the run recorded it."
 
 
 def _store(folder: RunFolder, before: Results, results: Results, history: History) -> None:

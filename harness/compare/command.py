@@ -217,10 +217,10 @@ def _read_results(folder: RunFolder, known: Known) -> Results:
     """Read the results of a run. If it has an anomaly and ``known`` lists accepted anomalies, check it again."""
     results = read_results(folder)
     if known is not None and results.exit_code == ExitCode.ANOMALY:
-        failure = results.failure
+        failure, kind = results.failure, results.failure_kind
         results, _ = judge_run(folder, interrupted=results.interrupted, known=known)
         if failure:  # the new check cannot see a failure of the environment, whose exit code the anomaly had hidden
-            results.failure = failure
+            results.failure, results.failure_kind = failure, kind
             results.exit_code = worst_code([code_of(results.valid), ExitCode.ENVIRONMENT])
     return results
 

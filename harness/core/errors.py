@@ -7,10 +7,6 @@ from enum import IntEnum
 
 CI_COMMAND = r"#(?=#(?:vso)?\[)"  # begins ``##[error]``: GitHub Actions and Azure Pipelines obey it anywhere in a line
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
-ENDED_EARLY = "the run ended before its time limit"  # begins a run's failure if the disk or the memory ran low
-NOT_UNDONE = "these faults could not be undone"  # begins a run's failure on a cluster that is removed afterwards
-GAVE_UP = "the run gave up its final reads"  # begins a run's failure; see ``harness.features.give_up``
-EARLY_STOPS = (ENDED_EARLY, GAVE_UP)  # the harness chose to stop, so reports do not call these failures errors
 
 
 class ExitCode(IntEnum):
@@ -58,6 +54,14 @@ class EnvironmentFailure(QuorumquakeError):
     """The environment is not suitable: no cluster, no Docker, no space on the disk."""
 
     code = ExitCode.ENVIRONMENT
+
+
+class EarlyStop(EnvironmentFailure):
+    """The harness chose to end a run before its plan did. Reports do not call that an error."""
+
+
+class FaultsLeft(EnvironmentFailure):
+    """A run could not undo some faults, on a cluster that it removes afterwards."""
 
 
 class RegionsNotReady(EnvironmentFailure):

@@ -23,6 +23,7 @@ class Finding(msgspec.Struct, frozen=True):
         recognised: the bug of docs/findings.md that it matches or resembles.
         only_reported: an advisory check has found it, and it does not count for the verdict.
         steps: the length of its program; 0 if it has none, or comes from an older tally.
+        doubts: the values of ``Doubt`` that make its trial unknown.
     """
 
     name: str
@@ -33,6 +34,7 @@ class Finding(msgspec.Struct, frozen=True):
     recognised: Recognition | None = None
     only_reported: bool = False
     steps: int = 0
+    doubts: tuple[str, ...] = ()
 
     @property
     def match(self) -> str:

@@ -1,6 +1,7 @@
 """The verdict of a checker: valid, not valid or unknown, with its evidence."""
 
 from collections.abc import Iterable, Sequence
+from enum import StrEnum
 from typing import Any, Literal
 
 import msgspec
@@ -11,6 +12,24 @@ from quorumquake.harness.core.anomaly import FaultSpan as FaultSpan  # noqa: PLC
 from quorumquake.harness.core.errors import ExitCode, worst_code
 
 Validity = bool | Literal["unknown"]
+
+
+class Doubt(StrEnum):
+    """A reason why a verdict proves too little. Code reads it instead of the note; files store its value."""
+
+    FEW_OPERATIONS = "few-operations"  # in the main phase
+    FEW_FINAL_READS = "few-final-reads"
+    UNKNOWN_OUTCOMES = "unknown-outcomes"
+    NO_OVERLAP = "no-overlap"
+    FAULT_MISSED = "fault-missed"  # a requested nemesis has no verified fault
+    FAULTS_UNVERIFIED = "faults-unverified"
+    NEVER_HAPPENED = "never-happened"  # anything else that the user has requested
+    LINES_NOT_RUN = "lines-not-run"  # of --diff
+    OUT_OF_TIME = "out-of-time"
+    SERVER_ENDED = "server-ended"
+    ERROR_IN_CODE = "error-in-code"  # of a checker or a workload
+    CLIENT_DAMAGE = "client-damage"  # the client's mistakes explain the checker's anomalies, which may hide others
+    NOT_READ_BACK = "not-read-back"  # no client read a commit again; the verdict stays valid
 
 
 class Incident(msgspec.Struct, frozen=True):
@@ -100,6 +119,7 @@ class Verdict(msgspec.Struct):
             in the headline of a valid verdict.
         shortfall: set if the checker's only doubts are too few operations or faults, or too little time. It stays unset
             if anything looked wrong. A search may forgive such a doubt, and no other.
+        doubts: the values of ``Doubt`` that the note puts into words. A note may also have other reasons.
     """
 
     checker: str
@@ -113,6 +133,7 @@ class Verdict(msgspec.Struct):
     rest: Validity = "unknown"
     assumed: list[str] = []
     shortfall: bool | msgspec.UnsetType = msgspec.UNSET
+    doubts: list[str] = []
 
     def __post_init__(self) -> None:
         """Unset ``shortfall`` if it is false or the verdict is valid, so that the JSON omits it."""

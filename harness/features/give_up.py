@@ -9,7 +9,7 @@ from typing import Final
 
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.whole_run import has_certain_anomaly
-from quorumquake.harness.core.errors import GAVE_UP
+from quorumquake.harness.core.errors import EarlyStop
 from quorumquake.harness.core.generators import Modified, NextOp, is_taken
 from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
@@ -63,6 +63,8 @@ class GiveUp(Feature):
             return
         if has_certain_anomaly(Check(run.features), run.folder):
             waited = f"{began - self._main_ended:.0f} s after the main phase"
-            run.stop(StopMode.ABORT, f"{GAVE_UP} {waited}, because an anomaly was certain")
+            run.stop(
+                StopMode.ABORT, EarlyStop(f"the run gave up its final reads {waited}, because an anomaly was certain")
+            )
         now = machine_clock.monotonic()
         self._next_look = now + _LOOK_S + _PAUSE_FACTOR * (now - began)

@@ -26,7 +26,7 @@ from quorumquake.harness.check.memory_estimate import (
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ENDED_EARLY, UsageError
+from quorumquake.harness.core.errors import EarlyStop, UsageError
 from quorumquake.harness.core.generators import unless
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
@@ -74,7 +74,7 @@ class ResourceWatch(Feature):
 
     def _end_early(self, reason: str) -> None:
         if not self.run.is_stopping(StopMode.WIND_DOWN):
-            self.run.stop(StopMode.WIND_DOWN, f"{ENDED_EARLY}: {reason}")
+            self.run.stop(StopMode.WIND_DOWN, EarlyStop(f"the run ended before its time limit: {reason}"))
             self.run.watcher.say(f"ending the run early: {reason}")
 
     def observe(self, op: Op) -> None:

@@ -91,6 +91,8 @@ class Results(msgspec.Struct):
         known: the entries of ``--known``, and then the shipped findings that ``--only-new`` has accepted. The
             anomalies that they cover are here, and no longer in ``verdicts``.
         failure: the error with which the run ended, in one sentence.
+        failure_kind: set if that error is an ``EarlyStop`` or ``FaultsLeft``. A later check keeps its exit code.
+        history_changed: set once a check has found that the history differs from the one that the run recorded.
         incidents: what happened, the most important first. There are none unless ``valid`` is False.
         reach: what the servers did during a run; unset if the cluster cannot say.
         left_out: the nemeses of ``all`` for which the run had no time; unset if there are none.
@@ -136,6 +138,13 @@ class Results(msgspec.Struct):
     costs: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
     lost: Loss | msgspec.UnsetType = msgspec.UNSET
     record_sizes: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
+    failure_kind: Literal["early-stop", "faults-left"] | msgspec.UnsetType = msgspec.UNSET
+    history_changed: bool | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def stopped_early(self) -> bool:
+        """Whether ``failure`` only says why the harness chose to end the run."""
+        return self.failure_kind == "early-stop"
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""
@@ -217,6 +226,10 @@ class Results(msgspec.Struct):
         names = {*self.counts(), *(anomaly.name for anomaly in self.accepted())}
         lost = self.lost_in_disaster()
         return lost + PERMITTED if lost and names.isdisjoint(FORBIDDEN_LOSSES) else ""
+
+    def doubts(self) -> tuple[str, ...]:
+        """Return the values of ``Doubt`` of the unknown verdicts."""
+        return tuple(doubt for verdict in self.verdicts if verdict.valid == "unknown" for doubt in verdict.doubts)
 
     def details_of(self, checker: str) -> dict[str, Any]:
         """Return what a checker has measured; empty if it did not run."""

@@ -20,7 +20,7 @@ from quorumquake.cluster.tikv.releases import require_modes
 from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
+from quorumquake.harness.core.errors import EarlyStop, EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
@@ -191,7 +191,7 @@ class LiveRun:
                 stack.enter_context(batch_scheduling() if self._pool else contextlib.nullcontext())
                 self._cluster.run(steps)
             if reason := self._alarm or self._state.stops.get(StopMode.WIND_DOWN):
-                self.failure = EnvironmentFailure(reason)
+                self.failure = reason if isinstance(reason, EarlyStop) else EnvironmentFailure(reason)
         except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
             self.failure = explain(error, self._workload)
             self.interrupted = False
@@ -203,7 +203,7 @@ class LiveRun:
             raise self._leave(KeyboardInterrupt())
         for warning in (self._state.stops.get(StopMode.ENOUGH), self.recorder.warning):
             if warning:
-                self._run.warn(warning, first=True)
+                self._run.warn(str(warning), first=True)
 
     def _close(self) -> None:
         """Close the journal, the recorder and then the features, even if one of them raises an error."""
@@ -293,7 +293,7 @@ class LiveRun:
     # While the operations go on.
 
     @property
-    def _alarm(self) -> str:
+    def _alarm(self) -> str | EarlyStop:
         """Why the run must end now, such as a danger for the cluster; empty if it need not."""
         of_hosts = self._hosts.alarm if self._hosts else ""
         return of_hosts or self._failure_in_cluster() or self._state.stops.get(StopMode.ABORT, "")

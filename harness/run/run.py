@@ -18,7 +18,14 @@ from quorumquake.harness.check.stored_run import read_results, read_spec, write_
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.errors import EARLY_STOPS, NOT_UNDONE, EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.core.errors import (
+    EarlyStop,
+    EnvironmentFailure,
+    ExitCode,
+    FaultsLeft,
+    describe,
+    worst_code,
+)
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.history import History
@@ -114,10 +121,10 @@ def _report(
     """Write the results and the report, with the first of the failures. If that fails, the results say so."""
     spec = plan.spec
     results.record_sizes = record_sizes(folder)
-    failure, *later = [each for each in failures if each] or [None]
+    failure, *later = [error for error in failures if error] or [None]
     _note_failure(results, failure)
-    if results.failure.startswith(EARLY_STOPS):  # that is no error, so it must not hide one
-        results.warnings += [describe(each)[0] for each in later if each]
+    if results.stopped_early:  # that is no error, so it must not hide one
+        results.warnings += [describe(error)[0] for error in later if error]
     try:
         write_spec(folder, spec, plan.cluster, plan.trace_seed)  # again: the cluster can describe more of itself now
         folder.write_json(folder.results, results)
@@ -139,6 +146,8 @@ def _note_failure(results: Results, failure: Exception | None) -> None:
     """Record a failure in the results. Exit code precedence: an anomaly, then this failure, then any other outcome."""
     if failure is not None:
         results.failure, code = describe(failure)
+        if isinstance(failure, EarlyStop | FaultsLeft):
+            results.failure_kind = "early-stop" if isinstance(failure, EarlyStop) else "faults-left"
         results.exit_code = worst_code([code_of(results.valid), code])
 
 
@@ -153,7 +162,7 @@ def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
         return None
     kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))
     if not stays:
-        return EnvironmentFailure(f"{NOT_UNDONE}: {kinds}. The report has what was measured at their ends")
+        return FaultsLeft(f"these faults could not be undone: {kinds}. The report has what was measured at their ends")
     if spec.cluster_choice.in_kubernetes:
         return EnvironmentFailure(f"these faults were not seen to end: {kinds}. Their leases end them; check the pods")
     if spec.hosts:

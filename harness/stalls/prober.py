@@ -21,7 +21,6 @@ SWEEP_NS: Final = SECOND
 _BEAT_NS: Final = 250 * MILLISECOND  # how often the harness measures its own lag
 _STALE_MS: Final = 10_000  # the longest ``tso-update-physical-interval`` that PD allows
 _TIMESTAMPS: Final[Subject] = ("timestamps", 0, "")
-_STANDS_STILL: Final = "the time in its timestamps stands still"
 
 ProbeRegion = Callable[[Route], Awaitable[list[Attempt]]]
 ProbeMembers = Callable[[], Awaitable[list[Attempt]]]
@@ -124,6 +123,7 @@ class Prober:
     async def _probe_pd(self, members: Sequence[str]) -> Attempt:
         """Ask the last leader, and then all other members."""
         errors: dict[str, str] = {}
+        served: set[str] = set()
         for group in (
             [member for member in members if member == self._pd],
             [member for member in members if member != self._pd],
@@ -131,14 +131,14 @@ class Prober:
             asked = (self._deadlines.ask(_TIMESTAMPS, self.probes.timestamp(member, self._limit_s)) for member in group)
             for member, answer in zip(group, await all_of(asked), strict=True):
                 errors[member] = await self._why_not_current(member, answer)
+                if answer.outcome == "served":  # then an error means that its time stands still
+                    served.add(member)
                 if not errors[member]:
                     self._pd = member
                     self.ts = answer.ts
                     return Attempt("timestamps", node=member)
         states = dict(zip(members, await all_of(map(self.probes.member_state, members)), strict=True))
-        node = min(
-            errors, key=lambda member: (not errors[member].startswith(_STANDS_STILL), not _leads(states[member]))
-        )
+        node = min(errors, key=lambda member: (member not in served, not _leads(states[member])))
         return Attempt(
             "timestamps",
             node=node,
@@ -160,7 +160,9 @@ class Prober:
         if physical_ms != self.ts >> LOGICAL_BITS or (wall_ms := await self.probes.wall_ms(member)) is None:
             return ""
         behind_ms = wall_ms - physical_ms
-        return f"{_STANDS_STILL}, {behind_ms // 1000} s behind its own clock" if behind_ms > _STALE_MS else ""
+        if behind_ms <= _STALE_MS:
+            return ""
+        return f"the time in its timestamps stands still, {behind_ms // 1000} s behind its own clock"
 
     async def _probe(self, route: Route, probe_region: ProbeRegion) -> list[Attempt]:
         """Probe a region, and add the states of its replicas to the failures whose bound has passed."""

@@ -10,7 +10,15 @@ from quorumquake.harness.core.credentials import without_queries
 from quorumquake.harness.records.drill.table import DRILL_CHECKER
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format, Step
-from quorumquake.harness.stored.sentences import facts_of_anomaly
+from quorumquake.harness.stored.sentences import doubts_in, facts_of_anomaly
+
+_FAILURE_KINDS: Final = frozendict(
+    {
+        "the run ended before its time limit": "early-stop",
+        "the run gave up its final reads": "early-stop",
+        "these faults could not be undone": "faults-left",
+    }
+)
 
 
 def _add_facts(results: Content) -> None:
@@ -48,10 +56,22 @@ def _flag_slow_harness(results: Content) -> None:
                 row["is_harness_limit"] = True
 
 
+def _classify_sentences(results: Content) -> None:
+    """In releases up to 0.7.0, only sentences named the kind of a failure, a changed history and a verdict's doubts."""
+    for start, kind in _FAILURE_KINDS.items():
+        if results.get("failure", "").startswith(start):
+            results.setdefault("failure_kind", kind)
+    if "The history has changed since the run recorded it." in results.get("warnings", ()):
+        results["history_changed"] = True
+    for verdict in results.get("verdicts", ()):
+        verdict.setdefault("doubts", doubts_in(verdict.get("note", "")))
+
+
 RESULTS_FILE: Final = Format(
     "the result of a run",
     Step(1, _add_facts, unless="has_facts"),
     Step(2, _describe_incidents),
     Step(3, _remove_queries),
     Step(4, _flag_slow_harness),
+    Step(5, _classify_sentences),
 )

@@ -14,6 +14,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import CRASHES
 from quorumquake.harness.core.known import quoted_line
 from quorumquake.harness.core.panics import panic_signature
+from quorumquake.harness.core.verdict import Doubt
 from quorumquake.harness.stored.formats import Content
 
 _SERVER: Final = re.compile(r"the server (\S+) ")
@@ -76,3 +77,13 @@ def _first(pattern: re.Pattern[str], text: str) -> str:
     """Return the group of the first match that has matched, or all of it without groups; empty without a match."""
     found = pattern.search(text)
     return found[found.lastindex or 0] if found else ""
+
+
+def doubts_in(note: str) -> list[str]:
+    """Return the doubts that change a report or a search, from a note or a finding of a release up to 0.7.0."""
+    phrases = {
+        "successful operations in the main phase": Doubt.FEW_OPERATIONS,
+        "the client's mistakes can explain its anomalies": Doubt.CLIENT_DAMAGE,
+        "no commit was read back": Doubt.NOT_READ_BACK,
+    }
+    return [doubt.value for phrase, doubt in phrases.items() if phrase in note]

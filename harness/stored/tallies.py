@@ -8,7 +8,7 @@ from quorumquake.harness.config.public_options import public_command_line
 from quorumquake.harness.core.finding import CRASHES, UNKNOWN
 from quorumquake.harness.stored.formats import Content, Format, Step, rename
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
-from quorumquake.harness.stored.sentences import signature_of_crash
+from quorumquake.harness.stored.sentences import doubts_in, signature_of_crash
 
 # How the signatures up to 0.6.0 begin if a round had too few operations or faults, or a known crash.
 _SHORTFALLS: Final = (
@@ -81,6 +81,13 @@ def _renew_outcome(tally: Content) -> None:
         finding["command"] = public_command_line(finding.get("command", ""))
 
 
+def _add_doubts(tally: Content) -> None:
+    """Up to 0.7.0, only the summary of a finding said why its round was unknown."""
+    for ended in tally.get("rounds", ()):
+        for finding in ended.get("findings", ()):
+            finding.setdefault("doubts", doubts_in(finding["summary"]))
+
+
 TALLY_FILE: Final = Format(
     "the tally of a search",
     Step(1, _name_sorts),
@@ -89,6 +96,9 @@ TALLY_FILE: Final = Format(
     Step(4, _renew_rounds),
     Step(5, _name_release),
     Step(6, _renew_outcome),
+    Step(7, _add_doubts),
     version=7,
 )
-CORPUS_FILE: Final = Format("a file of a corpus", Step(1, _name_sorts), Step(2, _renew_rounds), version=3)
+CORPUS_FILE: Final = Format(
+    "a file of a corpus", Step(1, _name_sorts), Step(2, _renew_rounds), Step(3, _add_doubts), version=3
+)

@@ -54,7 +54,7 @@ def add_leading_finding(screen: FirstScreen, findings: Sequence[ListedFinding], 
     first = causes[0]
     screen.incident("incident" if code == ExitCode.ANOMALY else "why", upper_first(first.finding.summary), 5)
     if code == ExitCode.UNKNOWN:
-        screen.incident("next", advice_on([first.finding.summary])[0], 2)
+        screen.incident("next", advice_on(first.finding.doubts)[0], 2)
     screen.verbatim("repeat", first.repeat)
 
 

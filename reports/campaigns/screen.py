@@ -89,7 +89,7 @@ def _add_leading_run(screen: FirstScreen, name: str, outcome: RunOutcome) -> Non
         screen.incident("first", f"{name}: {outcome.headline}", 4)
         screen.incident("", outcome.summary, 4)
     if outcome.findings and outcome.code == ExitCode.UNKNOWN:
-        screen.incident("next", advice_on([outcome.summary])[0], 2)
+        screen.incident("next", advice_on(outcome.findings[0].doubts)[0], 2)
     screen.verbatim("report", outcome.report)
 
 

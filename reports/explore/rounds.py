@@ -77,6 +77,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         compared: the number of valid rounds that could have had the finding, and did not.
         harm: for a new broken rule, a sentence on whether the search has shown its harm.
         steps: the length of the program that repeats it; 0 if there is none.
+        doubts: as in ``Finding``.
     """
 
     name: str
@@ -94,13 +95,16 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     compared: int = 0
     harm: str = ""
     steps: int = 0
+    doubts: tuple[str, ...] = ()
 
     def listed(self, *, is_planted: bool = False) -> ListedFinding:
         """Return the finding as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
         only_reported = self.code == ExitCode.VALID
-        finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps)
+        finding = Finding(
+            self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps, self.doubts
+        )
         where = f"in {count(len(self.rounds), 'round')}"
         return ListedFinding(finding, self.code, where, self.repeat, self.folder, is_planted=is_planted)
 

@@ -8,7 +8,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.core.verdict import Anomaly, Doubt
 from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports.campaigns.findings import (
     add_finding_lines,
@@ -50,9 +50,10 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     findings = [finding.listed(is_planted=bool(summary.planted)) for finding in summary.findings] + [
         _accepted(entry) for entry in summary.known if entry.covers
     ]
+    doubt = Doubt.LINES_NOT_RUN if summary.changed_lines and summary.changed_lines.is_untested else Doubt.NEVER_HAPPENED
     findings += [
         ListedFinding(
-            Finding(UNKNOWN, reason, f"Valid rounds prove too little here, because {reason}."),
+            Finding(UNKNOWN, reason, f"Valid rounds prove too little here, because {reason}.", doubts=(doubt,)),
             ExitCode.UNKNOWN,
             "in the search",
         )

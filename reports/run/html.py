@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.crowding import doubted_in
 from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.models import is_model
@@ -24,10 +24,9 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.output_kinds import PAGE
-from quorumquake.harness.core.errors import EARLY_STOPS
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import duration, either
-from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.core.verdict import Doubt, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
@@ -309,13 +308,15 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_l
         outcome = f"was found: {found[0]}" if found else missing
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
     if results.incidents or story_leads:  # otherwise the summary has it
-        of_client = [verdict.note for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS]
-        notes += [("Client library:", note) for note in of_client if note and note != NOT_READ_BACK]
+        of_client = [verdict for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS and verdict.note]
+        notes += [
+            ("Client library:", verdict.note) for verdict in of_client if Doubt.NOT_READ_BACK not in verdict.doubts
+        ]
     notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
     if earlier := earlier_outage_words(results):
         notes.append(("Note.", earlier))
     if results.failure:
-        heading = "Stopped early:" if results.failure.startswith(EARLY_STOPS) else "The run ended with an error:"
+        heading = "Stopped early:" if results.stopped_early else "The run ended with an error:"
         notes.append((heading, results.failure))
     if results.interrupted:
         notes.append(("Interrupted.", "The verdict is about what was recorded until then."))

@@ -13,7 +13,7 @@ from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.stalls.checker import NAME as PROGRESS
 from quorumquake.checkers.stalls.checker import UNJUDGED
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import count, duration, length
 from quorumquake.harness.history.kept_data import read_kept_data
@@ -127,7 +127,7 @@ def _add_reasons(screen: FirstScreen, results: Results) -> None:
     for reason in reasons or ["no checker reached a verdict"]:
         screen.notice("why", reason)
     blames_client = any(verdict.checker in CLIENT_CHECKERS and verdict.counts for verdict in results.verdicts)
-    for advice in advice_on(reasons, blames_client=blames_client, is_interrupted=results.interrupted):
+    for advice in advice_on(results.doubts(), blames_client=blames_client, is_interrupted=results.interrupted):
         screen.incident("next", advice, 2)
 
 
@@ -156,7 +156,7 @@ def _add_findings(screen: FirstScreen, results: Results) -> None:
 
 def _add_warnings(screen: FirstScreen, results: Results) -> None:
     """Add everything else that qualifies the verdict."""
-    screen.notice("stopped" if results.failure.startswith(EARLY_STOPS) else "error", results.failure, 4)
+    screen.notice("stopped" if results.stopped_early else "error", results.failure, 4)
     screen.notice("origin", origin_words(results).strip())
     if results.interrupted:
         screen.notice("warning", "The run was interrupted; the verdict covers what it recorded.")

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from quorumquake.checkers.client_library import NOT_READ_BACK
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
+from quorumquake.harness.core.verdict import Doubt
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunWarning
@@ -27,7 +27,7 @@ def warnings_of(results: Results) -> Iterator[RunWarning]:
     if results.valid is not False:
         yield from _exits(results)
     for verdict in results.verdicts:
-        has_own_line = verdict.checker in (SERVERS, Coverage.name) or verdict.note == NOT_READ_BACK
+        has_own_line = verdict.checker in (SERVERS, Coverage.name) or Doubt.NOT_READ_BACK in verdict.doubts
         if verdict.note and verdict.valid is True and not has_own_line:
             yield RunWarning("note", f"{verdict.checker}: {verdict.note}")
     if earlier := earlier_outage_words(results):

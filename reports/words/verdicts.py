@@ -10,12 +10,10 @@ from quorumquake.checkers.client_library import (
     CLIENT_CHECKERS,
     CLIENT_LIBRARY,
     FALSE_FAILURE,
-    NOT_READ_BACK,
     REPEATED_WRITE,
 )
 from quorumquake.checkers.incidents.gist import further_crashes, gist
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.library.blame import EXCUSED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
@@ -24,10 +22,9 @@ from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.op import CommitMode, ServedAs
 from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Incident, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
-from quorumquake.harness.records.losses import is_permitted_loss
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.advisory import reported_words
@@ -67,7 +64,8 @@ def _has_proof(results: Results) -> bool:
 
 def assumptions(results: Results) -> list[str]:
     """Return what a valid verdict assumes. A permitted loss is no assumption, and has its own place."""
-    return [phrase for phrase in results.assumptions() if not is_permitted_loss(phrase)]
+    loss = results.permitted_loss()
+    return [phrase for phrase in results.assumptions() if phrase != loss]
 
 
 def assumption_words(results: Results) -> str:
@@ -194,7 +192,7 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
         passed = "No other anomaly was found." if known_labels(results.known) else passed
         return f"{passed}{measured} {done}.{ignored}{_never_verified_words(results)}"
     reasons = _reasons(results)
-    if excused := [verdict.checker for verdict in results.verdicts if verdict.note.endswith(EXCUSED)]:
+    if excused := [verdict.checker for verdict in results.verdicts if Doubt.CLIENT_DAMAGE in verdict.doubts]:
         reasons.append(f"the client's damage may hide anomalies of TiKV from the checks of {listed(excused)}")
     if client and not reasons:
         doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its promises"
@@ -244,8 +242,13 @@ def _client_error(results: Results) -> str:
 
 def _client_note(results: Results) -> str:
     """Return the remarks of the checkers of the client library, joined by semicolons; empty if there are none."""
-    notes = [verdict.note.rstrip(".") for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS]
-    return "; ".join(note for note in notes if note and note != NOT_READ_BACK and not note.endswith(EXCUSED))
+    return "; ".join(
+        verdict.note.rstrip(".")
+        for verdict in results.verdicts
+        if verdict.checker in CLIENT_CHECKERS
+        and verdict.note
+        and {Doubt.NOT_READ_BACK, Doubt.CLIENT_DAMAGE}.isdisjoint(verdict.doubts)
+    )
 
 
 def _reasons(results: Results) -> list[str]:
@@ -253,7 +256,9 @@ def _reasons(results: Results) -> list[str]:
     return [
         (note_of(verdict) or f"the checker {verdict.checker} reached no verdict").rstrip(".")
         for verdict in results.verdicts
-        if verdict.valid == "unknown" and verdict.checker not in CLIENT_CHECKERS and not verdict.note.endswith(EXCUSED)
+        if verdict.valid == "unknown"
+        and verdict.checker not in CLIENT_CHECKERS
+        and Doubt.CLIENT_DAMAGE not in verdict.doubts
     ]
 
 

@@ -87,6 +87,22 @@ def test_a_report_leaves_older_results_as_they_are(files):
     assert folder.results.read_text() == before
 
 
+def test_older_sentences_become_fields(read):
+    verdict = {"checker": "coverage", "valid": "unknown", "note": "9 successful operations in the main phase"}
+    content = {"failure": "the run gave up its final reads after 9 s", "verdicts": [verdict]}
+    content["warnings"] = ["The history has changed since the run recorded it."]
+    results = read(RESULTS_FILE, content, Results)
+    assert (results.stopped_early, results.history_changed, results.doubts()) == (True, True, ("few-operations",))
+
+
+def test_an_older_round_with_too_few_operations_gets_its_doubt(read):
+    content = stored("36b23853/tally.json")
+    summary = "coverage: 9 successful operations in the main phase"
+    content["rounds"][0]["findings"] = [{"name": "unknown", "signature": "coverage", "summary": summary}]
+    content["rounds"][0].pop("symptoms", None)
+    assert read(TALLY_FILE, content, RoundsTally).rounds[0].findings[0].doubts == ("few-operations",)
+
+
 def test_the_crash_of_a_program_gets_its_facts(read):
     result = read(FUZZ_FILE, stored("61a251f0/fuzz-crash/fuzz.json"), FuzzResult)
     places = {facts.place for facts in (result.findings[0].violation.facts, *result.crash_facts)}

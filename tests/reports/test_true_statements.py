@@ -1,10 +1,10 @@
 """A report gives a fault its whole time, a read its result, and a known bug its link."""
 
-from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Doubt, Incident, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
@@ -53,7 +53,9 @@ def test_a_story_has_the_result_of_a_read():
 
 
 def test_a_note_that_is_no_finding_does_not_accuse_the_client():
-    verdicts = [Verdict(name, valid=True, note=NOT_READ_BACK) for name in CLIENT_CHECKERS]
+    verdicts = [
+        Verdict(name, valid=True, note="nothing was read", doubts=[Doubt.NOT_READ_BACK]) for name in CLIENT_CHECKERS
+    ]
     results = Results(verdicts=verdicts, incidents=[Incident(kind="stale-read", sentence="A read was stale.")])
     assert "Client library:" not in render_report(results, HISTORY)
 

@@ -15,9 +15,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.run.coverage import TOO_FEW_IN_MAIN
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.verdict import Doubt
 from quorumquake.harness.explore.rounds.choices import API_VERSION, OF_CLUSTERS, SMALL_LIMITS
 from quorumquake.harness.explore.rounds.states import OF_LOG
 from quorumquake.harness.explore.rounds.tally import Recipe, Round
@@ -47,7 +47,7 @@ def new_states(rounds: Iterable[Round]) -> list[set[str]]:
 
 def starvation_of(ended: Round) -> list[Finding]:
     """Return the findings which say that a round had too few operations."""
-    return [finding for finding in ended.findings if TOO_FEW_IN_MAIN in finding.summary]
+    return [finding for finding in ended.findings if Doubt.FEW_OPERATIONS in finding.doubts]
 
 
 class Guide:

@@ -198,6 +198,7 @@ def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFindin
                 recognised=finding.recognised,
                 compared=len(compared),
                 steps=finding.steps or _steps_in(scenario if finding.program else ""),
+                doubts=finding.doubts,
             )
         )
     return sorted(findings, key=lambda finding: finding.code != ExitCode.ANOMALY)

@@ -11,6 +11,7 @@ from quorumquake.harness.cli.search_folders import write_search_report
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.verdict import Doubt
 from quorumquake.harness.explore.rounds import draw, one_round
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
 from quorumquake.harness.explore.rounds.corpus import Corpus
@@ -82,17 +83,19 @@ def test_a_search_that_cannot_draw_the_missing_api_version_goes_on(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("workload", "reason", "valid", "is_light"),
+    ("workload", "doubt", "valid", "is_light"),
     [
-        ("bank", "coverage: 99 successful operations in the main phase, at least 180 required", 18, True),
-        ("bank", "coverage: 99 successful operations in the main phase, at least 180 required", 19, False),
-        ("scans", "coverage: 99 successful operations in the main phase, at least 180 required", 0, False),
-        ("bank", "no fault of the round was verified", 0, False),
+        ("bank", Doubt.FEW_OPERATIONS, 18, True),
+        ("bank", Doubt.FEW_OPERATIONS, 19, False),
+        ("scans", Doubt.FEW_OPERATIONS, 0, False),
+        ("bank", Doubt.FAULTS_UNVERIFIED, 0, False),
     ],
 )
-def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workload, reason, valid, is_light):
+def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workload, doubt, valid, is_light):
     tally = RoundsTally(1, "bank", {}, nemeses=("kill", "raft", "churn"))
-    unknown = Round(1, Recipe(workload, 1, sort="guided"), ExitCode.UNKNOWN, [Finding("unknown", "coverage", reason)])
+    unknown = Round(
+        1, Recipe(workload, 1, sort="guided"), ExitCode.UNKNOWN, [Finding("unknown", "coverage", "", doubts=(doubt,))]
+    )
     Corpus(tmp_path).save(Path("yesterday"), [unknown])
     tally.rounds += [Round(2, Recipe("bank", 1, sort="guided"), ExitCode.VALID)] * valid
     drawn = [draw_next(tally, corpus=Corpus(tmp_path).rounds) for _ in range(10)]

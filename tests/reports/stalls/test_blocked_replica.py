@@ -14,7 +14,7 @@ from quorumquake.checkers.stalls.explain import explain, facts_of
 from quorumquake.checkers.stalls.sweeps import Stall
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ENDED_EARLY, GAVE_UP, NOT_UNDONE, EnvironmentFailure, ExitCode
+from quorumquake.harness.core.errors import EarlyStop, EnvironmentFailure, ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
@@ -133,9 +133,9 @@ def test_the_picture_shows_an_anomaly_that_has_no_operations(anomaly, first_s, l
     assert f">{anomaly.name}" in picture
 
 
-@pytest.mark.parametrize(("failure", "is_error"), [(GAVE_UP, False), (ENDED_EARLY, False), (NOT_UNDONE, True)])
-def test_an_early_stop_is_no_error(tmp_path, failure, is_error):
-    results = results_with(stall(), failure=f"{failure}: why")
+@pytest.mark.parametrize(("kind", "is_error"), [("early-stop", False), ("faults-left", True)])
+def test_an_early_stop_is_no_error(tmp_path, kind, is_error):
+    results = results_with(stall(), failure="it ended: why", failure_kind=kind)
     folder = RunFolder(tmp_path)
     (note,) = re.findall(r'<div class="note">(.*: why.*)</div>', render_report(results, HISTORY))
     (line,) = re.findall(r".*: why", run_screen(results, overview(HISTORY), folder))
@@ -144,7 +144,7 @@ def test_an_early_stop_is_no_error(tmp_path, failure, is_error):
 
 @pytest.mark.usefixtures("true_sentences")
 def test_the_summary_of_a_trial_that_stopped_early_tells_the_anomaly(tmp_path, monkeypatch):
-    results = results_with(stall(), failure=GAVE_UP)
+    results = results_with(stall(), failure="it gave up", failure_kind="early-stop")
     finished = Finished(RunFolder(tmp_path), results, HISTORY, ExitCode.ANOMALY, results.failure)
     monkeypatch.setattr(trial, "plan_run", lambda spec: spec)
     monkeypatch.setattr(trial, "run", lambda _: finished)
@@ -156,7 +156,7 @@ def test_an_early_stop_does_not_hide_a_fault_that_was_left(tmp_path, monkeypatch
 
     def stopped(*arguments):
         live = record(*arguments)
-        live.failure = EnvironmentFailure(f"{GAVE_UP}: no store answers")
+        live.failure = EarlyStop("no store answers")
         return live
 
     monkeypatch.setattr(whole_run, "record_run", stopped)
@@ -164,5 +164,5 @@ def test_an_early_stop_does_not_hide_a_fault_that_was_left(tmp_path, monkeypatch
     results = whole_run.run(
         plan_run(make_spec("set", seed=1, nemesis="none", time_limit="1s", out=str(tmp_path)))
     ).results
-    assert results.failure.startswith(GAVE_UP)
+    assert results.stopped_early
     assert "a partition is still in force" in results.warnings

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Doubt, Verdict
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.fuzz.tally import read_result
@@ -113,11 +113,10 @@ def test_the_report_has_the_warning_on_an_expired_entry():
     assert "was accepted until 2020-01-01" in render_report(Results(valid=True, known=[expired]), history)
 
 
-@pytest.mark.parametrize(
-    ("note", "advice"), [("no verified fault of kill (2 tried)", "--nemesis"), ("a new reason", "Repeat")]
-)
-def test_an_unknown_run_says_why_and_what_to_do(note, advice):
-    text = run_screen(Results(verdicts=[Verdict("coverage", "unknown", note=note)]), SEEN, FOLDER)
+@pytest.mark.parametrize(("doubt", "advice"), [(Doubt.FAULT_MISSED, "--nemesis"), ("of-a-later-release", "Repeat")])
+def test_an_unknown_run_says_why_and_what_to_do(doubt, advice):
+    note = "the reason in words"
+    text = run_screen(Results(verdicts=[Verdict("coverage", "unknown", note=note, doubts=[doubt])]), SEEN, FOLDER)
     assert entries(text)["why"] == [note]
     assert advice in entries(text)["next"][0]
     assert_fits(text, 1)
