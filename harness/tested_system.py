@@ -5,16 +5,14 @@ A run meets another system only through the methods of ``SystemUnderTest``, and 
 
 import pkgutil
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.records.results import Results
-
-if TYPE_CHECKING:  # the check of a stored run needs no proxy
-    from quorumquake.cluster.connections.proxy import Proxy
+lazy from quorumquake.cluster.connections.proxy import Proxy
 
 OTHER_SYSTEMS: Final = {
     "service": "quorumquake.harness.other_systems.service:HttpService",

@@ -1,33 +1,141 @@
 """quorumquake: a chaos and consistency test harness for TiKV.
 
-The public names are listed in ``__init__.pyi``, which type checkers and editors read. Each is imported at its first
-use, so that ``import quorumquake`` is quick.
-
-We do not use lazy-loader, because only the standard library may load before ``main`` can report a missing package.
+Each public name is imported at its first use. So ``import quorumquake`` is quick, and ``main`` can report a missing
+package.
 """
 
-from importlib import import_module
-from pathlib import Path
-from typing import Any
+lazy from quorumquake.checkers.bank.balance import TotalBalance as TotalBalance
+lazy from quorumquake.checkers.bank.strict_serializability import StrictSerializability as StrictSerializability
+lazy from quorumquake.checkers.evidence import run_checks as run_checks
+lazy from quorumquake.checkers.invariants import Invariant as Invariant
+lazy from quorumquake.checkers.invariants import Undecided as Undecided
+lazy from quorumquake.checkers.kinds import KINDS as KINDS
+lazy from quorumquake.checkers.kinds import Kind as Kind
+lazy from quorumquake.checkers.run.coverage import Coverage as Coverage
+lazy from quorumquake.checkers.run.stats import Stats as Stats
+lazy from quorumquake.cluster.api import Capability as Capability
+lazy from quorumquake.cluster.api import Cluster as Cluster
+lazy from quorumquake.cluster.api import CommitMode as CommitMode
+lazy from quorumquake.cluster.api import Cut as Cut
+lazy from quorumquake.cluster.api import Evidence as Evidence
+lazy from quorumquake.cluster.api import Faults as Faults
+lazy from quorumquake.cluster.api import Locks as Locks
+lazy from quorumquake.cluster.api import Node as Node
+lazy from quorumquake.cluster.api import ReadFrom as ReadFrom
+lazy from quorumquake.cluster.api import Snapshot as Snapshot
+lazy from quorumquake.cluster.api import Store as Store
+lazy from quorumquake.cluster.api import Txn as Txn
+lazy from quorumquake.cluster.api.errors import Aborted as Aborted
+lazy from quorumquake.cluster.api.errors import KeyExists as KeyExists
+lazy from quorumquake.cluster.api.errors import LockTimeout as LockTimeout
+lazy from quorumquake.cluster.api.errors import RolledBack as RolledBack
+lazy from quorumquake.cluster.api.errors import StoreError as StoreError
+lazy from quorumquake.cluster.api.errors import Unavailable as Unavailable
+lazy from quorumquake.cluster.api.errors import UnavailableBeforeCommit as UnavailableBeforeCommit
+lazy from quorumquake.cluster.api.errors import Undetermined as Undetermined
+lazy from quorumquake.cluster.api.errors import WriteConflict as WriteConflict
+lazy from quorumquake.cluster.sim.bugs.bug import Bug as Bug
+lazy from quorumquake.cluster.sim.bugs.catalogue import BUGS as BUGS
+lazy from quorumquake.cluster.sim.cluster import SimCluster as SimCluster
+lazy from quorumquake.cluster.tikv.clients.library import connect as connect
+lazy from quorumquake.cluster.tikv.external import ExternalCluster as ExternalCluster
+lazy from quorumquake.harness.check.dependency_graph import dependency_graph as dependency_graph
+lazy from quorumquake.harness.check.files import judge_file as judge_file
+lazy from quorumquake.harness.config.options import RunSpec as RunSpec
+lazy from quorumquake.harness.core.errors import EnvironmentFailure as EnvironmentFailure
+lazy from quorumquake.harness.core.errors import ExitCode as ExitCode
+lazy from quorumquake.harness.core.errors import QuorumquakeError as QuorumquakeError
+lazy from quorumquake.harness.core.errors import UsageError as UsageError
+lazy from quorumquake.harness.core.facts import Facts as Facts
+lazy from quorumquake.harness.core.generator_simulation import simulate as simulate
+lazy from quorumquake.harness.core.generators import any_of as any_of
+lazy from quorumquake.harness.core.generators import at_times as at_times
+lazy from quorumquake.harness.core.generators import clients as clients
+lazy from quorumquake.harness.core.generators import each as each
+lazy from quorumquake.harness.core.generators import each_process as each_process
+lazy from quorumquake.harness.core.generators import fill as fill
+lazy from quorumquake.harness.core.generators import is_taken as is_taken
+lazy from quorumquake.harness.core.generators import later as later
+lazy from quorumquake.harness.core.generators import limit as limit
+lazy from quorumquake.harness.core.generators import mix as mix
+lazy from quorumquake.harness.core.generators import on_nemesis as on_nemesis
+lazy from quorumquake.harness.core.generators import phases as phases
+lazy from quorumquake.harness.core.generators import repeat as repeat
+lazy from quorumquake.harness.core.generators import sequence as sequence
+lazy from quorumquake.harness.core.generators import stagger as stagger
+lazy from quorumquake.harness.core.generators import time_limit as time_limit
+lazy from quorumquake.harness.core.generators import until_ok as until_ok
+lazy from quorumquake.harness.core.interfaces import ABSENT as ABSENT
+lazy from quorumquake.harness.core.interfaces import PENDING as PENDING
+lazy from quorumquake.harness.core.interfaces import CheckContext as CheckContext
+lazy from quorumquake.harness.core.interfaces import Checker as Checker
+lazy from quorumquake.harness.core.interfaces import Claim as Claim
+lazy from quorumquake.harness.core.interfaces import Client as Client
+lazy from quorumquake.harness.core.interfaces import ClientFactory as ClientFactory
+lazy from quorumquake.harness.core.interfaces import Context as Context
+lazy from quorumquake.harness.core.interfaces import Generator as Generator
+lazy from quorumquake.harness.core.interfaces import KeepsPartial as KeepsPartial
+lazy from quorumquake.harness.core.interfaces import Pending as Pending
+lazy from quorumquake.harness.core.interfaces import RowEncoder as RowEncoder
+lazy from quorumquake.harness.core.interfaces import Workload as Workload
+lazy from quorumquake.harness.core.interfaces import WorkloadOption as WorkloadOption
+lazy from quorumquake.harness.core.interpreter import Outcome as Outcome
+lazy from quorumquake.harness.core.interpreter import interpret as interpret
+lazy from quorumquake.harness.core.op import FAIL as FAIL
+lazy from quorumquake.harness.core.op import INFO as INFO
+lazy from quorumquake.harness.core.op import INVOKE as INVOKE
+lazy from quorumquake.harness.core.op import NEMESIS as NEMESIS
+lazy from quorumquake.harness.core.op import OK as OK
+lazy from quorumquake.harness.core.op import Op as Op
+lazy from quorumquake.harness.core.rng import Stream as Stream
+lazy from quorumquake.harness.core.rng import Streams as Streams
+lazy from quorumquake.harness.core.time import MICROSECOND as MICROSECOND
+lazy from quorumquake.harness.core.time import MILLISECOND as MILLISECOND
+lazy from quorumquake.harness.core.time import SECOND as SECOND
+lazy from quorumquake.harness.core.time import Clock as Clock
+lazy from quorumquake.harness.core.verdict import Anomaly as Anomaly
+lazy from quorumquake.harness.core.verdict import Edge as Edge
+lazy from quorumquake.harness.core.verdict import Incident as Incident
+lazy from quorumquake.harness.core.verdict import Validity as Validity
+lazy from quorumquake.harness.core.verdict import Verdict as Verdict
+lazy from quorumquake.harness.history.columns import PlainEncoder as PlainEncoder
+lazy from quorumquake.harness.history.history import History as History
+lazy from quorumquake.harness.history.recorder import Recorder as Recorder
+lazy from quorumquake.harness.history.recording import Recording as Recording
+lazy from quorumquake.harness.history.recording import record as record
+lazy from quorumquake.harness.history.run_folder import RunFolder as RunFolder
+lazy from quorumquake.harness.lab.api import Lab as Lab
+lazy from quorumquake.harness.lab.api import lab as lab
+lazy from quorumquake.harness.lab.client import OrderFailed as OrderFailed
+lazy from quorumquake.harness.records.results import Results as Results
+lazy from quorumquake.harness.run.assertions import assert_valid as assert_valid
+lazy from quorumquake.harness.run.plan import Plan as Plan
+lazy from quorumquake.harness.run.plan import make_spec as make_spec
+lazy from quorumquake.harness.run.plan import plan_run as plan_run
+lazy from quorumquake.harness.run.run import Finished as Finished
+lazy from quorumquake.harness.run.run import run as run
+lazy from quorumquake.harness.run.stored import judge as judge
+lazy from quorumquake.harness.run.stored import judge_run as judge_run
+lazy from quorumquake.harness.run.stored import write_report as write_report
+lazy from quorumquake.nemesis.fault import Fault as Fault
+lazy from quorumquake.nemesis.fault import Injection as Injection
+lazy from quorumquake.nemesis.fault import InstantFault as InstantFault
+lazy from quorumquake.nemesis.fault import LastingFault as LastingFault
+lazy from quorumquake.nemesis.registry import FAULTS as FAULTS
+lazy from quorumquake.nemesis.registry import NEMESES as NEMESES
+lazy from quorumquake.nemesis.registry import Nemesis as Nemesis
+lazy from quorumquake.nemesis.schedule import PlannedFault as PlannedFault
+lazy from quorumquake.nemesis.schedule import Schedule as Schedule
+lazy from quorumquake.nemesis.schedule import draw_schedule as draw_schedule
+lazy from quorumquake.nemesis.situation import NotApplicable as NotApplicable
+lazy from quorumquake.nemesis.situation import Situation as Situation
+lazy from quorumquake.nemesis.situation import Topology as Topology
+lazy from quorumquake.workloads.bank import Bank as Bank
+lazy from quorumquake.workloads.parts.base import TxnWorkload as TxnWorkload
+lazy from quorumquake.workloads.parts.client import Reads as Reads
+lazy from quorumquake.workloads.parts.client import Refused as Refused
+lazy from quorumquake.workloads.parts.client import Transaction as Transaction
+lazy from quorumquake.workloads.parts.registry import WORKLOADS as WORKLOADS
 
-
-def _public_names() -> dict[str, str]:
-    """Return the module of each public name. Each has a line ``from MODULE import NAME as NAME``."""
-    lines = Path(__file__).with_suffix(".pyi").read_text(encoding="utf-8").splitlines()
-    words = [line.split() for line in lines if line.startswith("from ")]
-    return {name: module for _, module, _, name, _, _ in words}
-
-
-_MODULES = _public_names()
-__all__ = sorted(_MODULES)  # noqa: PLE0605  # pyright: ignore[reportUnsupportedDunderAll]
-
-
-def __getattr__(name: str) -> Any:
-    if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = globals()[name] = getattr(import_module(_MODULES[name]), name)
-    return value
-
-
-def __dir__() -> list[str]:
-    return __all__
+# pytest rewrites this module, and adds names that begin with "@".
+__all__ = [name for name in dir() if name[0] not in "_@"]  # pyright: ignore[reportUnsupportedDunderAll]

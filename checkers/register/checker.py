@@ -59,6 +59,7 @@ from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.interning import NIL
+lazy from quorumquake.checkers.register.sequential import sequential
 
 SESSIONS: Final = {
     MONOTONIC_READS: "non-monotonic-read",
@@ -209,8 +210,6 @@ class _WeakerModels:
             self._evidence.add_all(SESSIONS[model], np.stack(misses, axis=1), explain)
 
     def _sequential(self, found: Sources, context: CheckContext) -> None:
-        from quorumquake.checkers.register.sequential import sequential  # noqa: PLC0415 (only invalid histories need it)
-
         deadline = context.deadline
         if SEQUENTIAL not in context.asked:
             if len(self._ops.access) > _OPTIONAL_OPERATIONS:

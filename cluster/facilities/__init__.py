@@ -14,7 +14,7 @@ from quorumquake.cluster.api import Cluster, Evidence, OnStep
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.records.stalls.bound import Timers
 
-if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
+if TYPE_CHECKING:  # a struct would resolve lazy imports, and the check of a stored run needs none of these
     from quorumquake.cluster.api.backups import BackupFolder
     from quorumquake.cluster.api.drill import OpenLookout
     from quorumquake.cluster.api.stalls import Probes

@@ -10,7 +10,7 @@ message until a poll acknowledges it. A server without subscriptions sets no tim
 """
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorumquake.cluster.api.feed import FeedMessage, FeedRow
 from quorumquake.cluster.sim import wire
@@ -21,9 +21,7 @@ from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.peer import Peer
 from quorumquake.cluster.sim.replica_reads import ADVANCE_INTERVAL_NS
 from quorumquake.harness.core.time import MILLISECOND
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.sim.tikv import TikvServer
+lazy from quorumquake.cluster.sim.tikv import TikvServer
 
 _GATHER_NS: Final = 20 * MILLISECOND  # the messages of this time share one answer
 _SCAN_STEP_NS: Final = 50 * MILLISECOND  # longer than a commit takes, so that commits overtake scanned prewrites

@@ -16,19 +16,17 @@ vote for a replica that has not heard of the merge.
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.region_machine import CommitMerge, Merging, PrepareMerge, RegionMachine, RollbackMerge
 from quorumquake.cluster.sim.states import MERGE_ROLLED_BACK
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.sim.peer import Peer
-    from quorumquake.cluster.sim.raft import Raft
-    from quorumquake.cluster.sim.raft_messages import RaftEntry
-    from quorumquake.cluster.sim.tikv import TikvServer
+lazy from quorumquake.cluster.sim.peer import Peer
+lazy from quorumquake.cluster.sim.raft import Raft
+lazy from quorumquake.cluster.sim.raft_messages import RaftEntry
+lazy from quorumquake.cluster.sim.tikv import TikvServer
 
 # TiKV's defaults: raftstore.merge-max-log-gap and merge-check-tick-interval.
 _MAX_LOG_GAP: Final = 10

@@ -9,7 +9,7 @@ Followers serve only reads that ask for it (``replica_reads``).
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -25,9 +25,7 @@ from quorumquake.cluster.sim.replica_reads import ReplicaReads
 from quorumquake.cluster.sim.states import READ_BESIDE_SPLIT, WRITE_BESIDE_SPLIT
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.records.reach import LONG_VALUES
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.sim.tikv import TikvServer
+lazy from quorumquake.cluster.sim.tikv import TikvServer
 
 # TiKV's defaults: 10 election ticks of 1 s, a heartbeat every 2 ticks, raft-store-max-leader-lease of 9 s.
 RAFT_CONFIG: Final = RaftConfig(

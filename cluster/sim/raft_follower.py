@@ -7,7 +7,6 @@ depose a leader whose lease is still valid.
 """
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from quorumquake.cluster.sim.raft_messages import (
     AppendEntries,
@@ -21,10 +20,7 @@ from quorumquake.cluster.sim.raft_messages import (
     VoteRequest,
 )
 from quorumquake.cluster.sim.states import LOG_REPLACED, SNAPSHOT_LOADED
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.sim.raft import Raft
-
+lazy from quorumquake.cluster.sim.raft import Raft
 
 # Messages from a leader.
 

@@ -6,7 +6,7 @@ disk. It finds lost messages by the replies to its heartbeats. All of this state
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -22,10 +22,7 @@ from quorumquake.cluster.sim.raft_messages import (
     TimeoutNow,
 )
 from quorumquake.cluster.sim.states import LEADER_LOST_WRITE, LEASE_EXPIRED, READ_BETWEEN_LEADERS
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.sim.raft import Raft
-
+lazy from quorumquake.cluster.sim.raft import Raft
 
 # How a leader sends entries to a follower.
 PROBE: Final = 0  # one message at a time, until the leader knows where the two logs match

@@ -17,17 +17,15 @@ A leader begins when a replica reports that it could not serve a stale read. Reg
 """
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.percolator import READS, evaluate, read_settled
 from quorumquake.cluster.sim.states import NO_READ_INDEX
 from quorumquake.harness.core.time import SECOND
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.sim.peer import Peer
-    from quorumquake.cluster.sim.tikv import TikvServer
+lazy from quorumquake.cluster.sim.peer import Peer
+lazy from quorumquake.cluster.sim.tikv import TikvServer
 
 _READ_INDEX_TIMEOUT_NS: Final = SECOND
 

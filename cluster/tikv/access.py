@@ -5,15 +5,13 @@ import ssl
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
 
 import httpx
 
 from quorumquake.cluster.connections.tunnels import RoutedTransport
 from quorumquake.harness.core.errors import UsageError
-
-if TYPE_CHECKING:
-    from quorumquake.harness.config.options import RunOptions
+lazy from quorumquake.harness.config.options import RunOptions
 
 MOUNTED: Final = Path("/var/lib/quorumquake-tls")  # the client's secret, in the Job of a run on Kubernetes
 PRELOAD_START: Final = b"\xffpreload/"  # after all keys of a run, and after the end of its sweep of locks

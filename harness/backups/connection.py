@@ -2,16 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorumquake.harness.commit_record.record import CommitRecord, Pairs
 from quorumquake.harness.records.backups import View, crc64, value_text
 from quorumquake.harness.records.commits import HEAD
+lazy from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, Digest, OfRange
 
-if TYPE_CHECKING:  # a check loads no client
-    from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, Digest, OfRange
-
-Ask = Callable[..., Awaitable["BackupReply"]]  # takes the name of a request, its limit in seconds, and its fields
+type Ask = Callable[..., Awaitable[BackupReply]]  # takes the name of a request, its limit in seconds, and its fields
 
 CALL_S: Final = 5.0  # for a request to PD, or to each region once
 WORK_S: Final = 30.0  # for a backup or a scan; the lock of a dead client lives for 20 s

@@ -27,6 +27,8 @@ from quorumquake.harness.records.backups import BACKUPS
 from quorumquake.harness.records.stalls.bound import MARGIN
 from quorumquake.nemesis.storage_faults import StorageFault
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
+lazy from quorumquake.cluster.tikv import releases
+lazy from quorumquake.harness.workers.own_client import own_backups
 
 _TASK: Final = "quorumquake"  # the name of the log backup, and of its service safe point
 _SETTINGS: Final = {
@@ -64,8 +66,6 @@ class Backups(RecordsCommits):
         return backup_bug_notes(self.spec.releases)
 
     def refuse(self, workload: Workload) -> None:
-        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
-
         if not BackupOptions.of(self.spec).backups:
             raise UsageError("--no-log-backup needs --backups")
         super().refuse(workload)
@@ -80,8 +80,6 @@ class Backups(RecordsCommits):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        from quorumquake.harness.workers.own_client import own_backups  # noqa: PLC0415 (a check loads no client)
-
         run = self.run
         facilities = facilities_of(run.cluster)
         assert run.folder is not None

@@ -3,15 +3,13 @@
 import contextlib
 import itertools
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from quorumquake.harness.backups.connection import CALL_S, WORK_S, CallFailed, Connection
 from quorumquake.harness.backups.log_task import LogTask
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.records.backups import Failed, Restored, Sum, Summed
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
+lazy from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
 
 RESTORED: Final = b"qr"  # begins the tag of each restored range
 

@@ -37,6 +37,7 @@ from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show
 from quorumquake.reports.words.run_facts import planted_bug, planted_words
 from quorumquake.reports.words.verdicts import tested_cluster
+lazy from quorumquake.harness.campaigns.jobs import slots_for_runs
 
 OnEnd = Callable[[str, RunOutcome], None]
 
@@ -98,8 +99,6 @@ def slots_for(specs: Sequence[RunSpec], jobs: int | None) -> tuple[Slot, ...]:
     """Return the slots for the value of ``--jobs``; none without that option. Raises like ``slots_for_runs``."""
     if jobs is None or not specs:
         return ()
-    from quorumquake.harness.campaigns.jobs import slots_for_runs  # noqa: PLC0415 (slow, because it imports Docker)
-
     return slots_for_runs(specs, jobs)
 
 

@@ -24,6 +24,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.system.children import Child, Frames, die_with_parent, frame
 from quorumquake.reports.epochs.words import REPORTED
 from quorumquake.reports.words.verdicts import first_finding
+lazy from quorumquake.reports.run.html import write_epoch_report
 
 SEARCH_S: Final = 120  # of CPU time for the searches in an epoch
 RENEW_AFTER: Final = 1_000_000  # entries; a new process starts without the memory that the old one has kept
@@ -148,8 +149,6 @@ def _do(folder: RunFolder, features: Sequence[str], job: EpochJob) -> EpochOutco
         return EpochOutcome()
     if not job.is_sealed:
         return _outcome(check.history(history, folder, is_whole=False), history.n)
-    from quorumquake.reports.run.html import write_epoch_report  # noqa: PLC0415 (slow, and only a sealed epoch needs it)
-
     checked = check_epoch(check, history, folder)
     with contextlib.suppress(EnvironmentFailure):  # a full disk must not hide an anomaly
         epoch.compress()

@@ -8,16 +8,14 @@ import os
 import random
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
-
-if TYPE_CHECKING:  # the check of a file needs no features
-    from quorumquake.harness.feature import Features
+lazy from quorumquake.harness.feature import Features
 
 REPORT: Final = 140 * MB  # pandas, matplotlib and the timeline, whose size has a limit
 SMALL: Final = 1 << 20  # bytes of a history that is not worth an estimate

@@ -16,6 +16,7 @@ from typing import Any, Final, TextIO
 
 from quorumquake.harness.core.errors import ExitCode, describe, without_commands, worst_code
 from quorumquake.harness.system.signals import handle_signals
+lazy from quorumquake.harness.system.version import own_version
 
 _OUTPUT_TIMEOUT_S: Final = 5  # how long the output may take after SIGTERM
 _GC_THRESHOLD: Final = 10_000  # new objects between two garbage collections; imports create many, but no garbage
@@ -73,8 +74,6 @@ def invoke(arguments: list[str]) -> ExitCode:
 
 def show_version() -> ExitCode:
     """Print the version."""
-    from quorumquake.harness.system.version import own_version  # noqa: PLC0415 (only needed here)
-
     print(f"quorumquake, version {own_version()}")  # noqa: T201
     return ExitCode.VALID
 

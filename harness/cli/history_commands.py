@@ -49,6 +49,9 @@ from quorumquake.reports.drill.result import is_drill_folder
 from quorumquake.reports.run.details import file_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.terminal.console import say, show
+lazy from quorumquake.harness.check.stored_run import read_spec
+lazy from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output, unchecked
+lazy from quorumquake.harness.run.stored import terms_of
 
 _DRILLS: Final = "drill.checking"
 FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories
@@ -210,9 +213,6 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
     for name, value in only_for_files.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
-    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output, unchecked  # noqa: PLC0415
-    from quorumquake.harness.run.stored import terms_of  # noqa: PLC0415 (slow, and only needed for runs)
-
     known = None if options.known is None else _read_known(options)
     typed = terms_of(options.model, known, only_new=options.only_new, advisory=options.advisory)
     epoch = EpochFolder.at(Path(target))
@@ -237,8 +237,6 @@ def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:
 
 def announce_run(folder: RunFolder, options: CheckOptions | None = None) -> None:
     """Print a warning if the check of a run needs much memory. Without ``options``, estimate its report instead."""
-    from quorumquake.harness.check.stored_run import read_spec  # noqa: PLC0415 (as in _outcome_of_run)
-
     if folder.history.is_file():
         warn_about_memory(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
 

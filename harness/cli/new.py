@@ -10,6 +10,9 @@ from typing import Final
 from quorumquake.harness.config.cluster_choice import KUBERNETES_NAME
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.system.install_hint import install_hint
+lazy from quorumquake.cluster.hosts.pods.job import STARTER, rights_text
+lazy from quorumquake.harness.drill.own_rows import OWN_ROWS
+lazy from quorumquake.nemesis.registry import NEMESES, NemesisOption
 
 _EXAMPLES: Final = Path(__file__).parents[2] / "examples"  # a link in a checkout, a copy in a wheel
 
@@ -56,8 +59,6 @@ def new_scenario(name: str, folder: Path) -> str:
     Raises:
         UsageError: there is no such row, or the file exists.
     """
-    from quorumquake.harness.drill.own_rows import OWN_ROWS  # noqa: PLC0415 (slow, only needed here)
-
     require_names("row", [name], OWN_ROWS)
     path = folder / OWN_ROWS[name].name
     if path.exists():
@@ -76,9 +77,6 @@ def new_k8s(namespace: str, nemeses: Sequence[str], folder: Path) -> str:
     Raises:
         UsageError: a name is wrong, or the file exists.
     """
-    from quorumquake.cluster.hosts.pods.job import STARTER, rights_text  # noqa: PLC0415 (slow, only needed here)
-    from quorumquake.nemesis.registry import NEMESES, NemesisOption  # noqa: PLC0415
-
     if not KUBERNETES_NAME.fullmatch(namespace):
         raise UsageError(f"the name of a namespace has small letters, digits and dashes, unlike {namespace!r}")
     option = NemesisOption.of(nemeses)

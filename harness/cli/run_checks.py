@@ -39,6 +39,7 @@ from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import Pace
 from quorumquake.reports.words.verdicts import headline
+lazy from quorumquake.reports.run.html import write_epoch_report
 
 
 class Rechecked(NamedTuple):
@@ -120,8 +121,6 @@ def _store(folder: RunFolder, before: Results, results: Results, history: Histor
 
 def report_epochs(folder: RunFolder) -> None:
     """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
-    from quorumquake.reports.run.html import write_epoch_report  # noqa: PLC0415 (slow, and few checks need it)
-
     for number in invalid_epochs(read_results(folder))[:REPORTED]:
         epoch, spec = EpochFolder(folder, number), read_spec(folder)
         if (checked := Checked.saved(epoch)) and (source := epoch.open()).size:

@@ -5,6 +5,8 @@ import re
 from collections.abc import Collection, Iterable
 from enum import IntEnum
 
+lazy from quorumquake.harness.system.install_hint import install_hint
+
 CI_COMMAND = r"#(?=#(?:vso)?\[)"  # begins ``##[error]``: GitHub Actions and Azure Pipelines obey it anywhere in a line
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
 
@@ -101,8 +103,6 @@ def describe(error: BaseException) -> tuple[str, ExitCode]:
     if isinstance(error, MemoryError):
         return "out of memory", ExitCode.ENVIRONMENT
     if isinstance(error, ImportError):
-        from quorumquake.harness.system.install_hint import install_hint  # noqa: PLC0415 (slow, and rarely needed)
-
         return f"cannot import a package: {error}; {install_hint()}", ExitCode.ENVIRONMENT
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""

@@ -13,8 +13,8 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 
-if TYPE_CHECKING:
-    from quorumquake.harness.core.arrays import Codes, Ints, Longs  # numpy takes long to import
+if TYPE_CHECKING:  # a protocol would resolve a lazy import, and numpy is slow to load
+    from quorumquake.harness.core.arrays import Codes, Ints, Longs
 
 # Generators.
 

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterable
 from typing import Protocol
+lazy import asyncio
 
 SECOND = 1_000_000_000
 MILLISECOND = 1_000_000
@@ -49,8 +50,6 @@ class RealClock:
 
     async def sleep_until(self, when: int) -> None:
         """Sleep until ``when``, in nanoseconds since this clock was created."""
-        import asyncio  # noqa: PLC0415 (slow, and only runs need it)
-
         left = when - self.now()
         if left > 0:
             await asyncio.sleep(left / SECOND)

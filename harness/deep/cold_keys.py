@@ -37,6 +37,7 @@ from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
 from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.registry import RAFT
 from quorumquake.workloads.parts.registry import traits_of
+lazy from quorumquake.harness.workers.own_client import own_clients
 
 Step = dict[str, Any]
 
@@ -251,8 +252,6 @@ class ColdKeys(Feature):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
-
         async with own_clients(self.run) as stores, contextlib.AsyncExitStack() as stack:
             self._store = ColdStore(stores.open())
             if self._has_lone_key:

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
@@ -34,9 +34,7 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.reports.drill.reconciliation import write_reconciliation
 from quorumquake.workloads.payments import BALANCE, Payments
-
-if TYPE_CHECKING:
-    from quorumquake.harness.drill.disaster.course import Course
+lazy from quorumquake.harness.drill.disaster.course import Course
 
 _HELD_NS: Final = 50 * MILLISECOND  # between two checks whether paused payments may go on
 
@@ -113,9 +111,7 @@ class Drill(RecordedCheck):
         self._injector = DisasterFaults(self._orders)
         self._disaster: Course | None = None
         if (name := self._plan.rows[0].name) in DISASTERS:
-            from quorumquake.harness.drill.disaster import course  # noqa: PLC0415 (it loads Docker)
-
-            self._disaster = course.Course(run, name, self._injector)
+            self._disaster = Course(run, name, self._injector)
         return True
 
     def nemesis_ops(self) -> NemesisOps:

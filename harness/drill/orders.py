@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -11,10 +11,8 @@ from quorumquake.harness.core.interfaces import PENDING, Context
 from quorumquake.harness.core.op import WAIT_FOR, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND
-
-if TYPE_CHECKING:
-    from quorumquake.nemesis.client import NemesisClient
-    from quorumquake.nemesis.schedule_generator import ScheduleGenerator
+lazy from quorumquake.nemesis.client import NemesisClient
+lazy from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 
 _POLL_NS: Final = 200 * MILLISECOND
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -25,9 +25,7 @@ from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Fo
 from quorumquake.nemesis.blast_radius import forbidden_nodes, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.situation import NotApplicable, Topology
-
-if TYPE_CHECKING:  # it loads Docker
-    from quorumquake.harness.drill.disaster.course import Course
+lazy from quorumquake.harness.drill.disaster.course import Course
 
 _RETRY_NS: Final = 2 * SECOND
 _UPGRADE_TRIES: Final = 30  # for each server, while the cluster is not ready for it

@@ -3,15 +3,14 @@
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.drill.failures import chosen_rows
 from quorumquake.harness.records.stalls.bound import Timers
+lazy from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+lazy from quorumquake.cluster.tikv.setup.store import RunNeeds
 
 
 def notes_on_timers(options: RunOptions) -> list[str]:
     """Return a sentence if the election timers of new servers prolong the failures."""
     if options.docker is None or options.failure_time_s or not any(row.scaled for row in chosen_rows(options)):
         return []
-    from quorumquake.cluster.tikv.setup.cluster import ClusterSetup  # noqa: PLC0415 (a check loads nothing of TiKV)
-    from quorumquake.cluster.tikv.setup.store import RunNeeds  # noqa: PLC0415
-
     timers, usual = ClusterSetup(options.docker, RunNeeds()).failover_timers(), Timers()
     elections = {"TiKV": (timers.election_ms, usual.election_ms), "PD": (timers.pd_election_ms, usual.pd_election_ms)}
     return [

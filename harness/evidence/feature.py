@@ -27,6 +27,8 @@ from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import traits_of
+lazy from quorumquake.cluster.tikv.access import Access
+lazy from quorumquake.cluster.tikv.clients.client_go import build, mvcc
 
 MOST_KEYS: Final = 64
 MOST_ANOMALIES: Final = 40
@@ -128,9 +130,6 @@ class MvccEvidence(Feature):
 
     async def _with_records(self, capture: Capture) -> Capture:
         """Return the capture with what the stores hold of its keys. Raises EnvironmentFailure."""
-        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (the check of a run loads no client)
-        from quorumquake.cluster.tikv.clients.client_go import build, mvcc  # noqa: PLC0415
-
         if self.spec.uses_raw:
             return replace(capture, missing="raw keys have no MVCC records")
         if not capture.keys:

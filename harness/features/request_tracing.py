@@ -13,6 +13,7 @@ from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.epoch_folder import EpochFolder, prune_files
 from quorumquake.harness.history.run_folder import REQUESTS, RunFolder
 from quorumquake.harness.history.trace_file import FILE_BYTES, Block, append_block, buffers_of, read_buffer
+lazy from quorumquake.harness.workers.pool import WorkerPool
 
 UPKEEP_S: Final = 2.0
 
@@ -32,8 +33,6 @@ class RequestTracing(Feature):
         return spec.uses_library and spec.client != "tikv-client"
 
     def join(self) -> bool:
-        from quorumquake.harness.workers.pool import WorkerPool  # noqa: PLC0415 (a check loads no client)
-
         if self.run.folder is None or not isinstance(self.run.workers, WorkerPool):
             return False
         self._folder = self.run.folder

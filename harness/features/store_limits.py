@@ -14,6 +14,8 @@ from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.nemesis.registry import NEMESES, takes_stores_away
 from quorumquake.nemesis.setting_faults import VALUES, SettingChange
+lazy from quorumquake.cluster.tikv import releases
+lazy from quorumquake.cluster.tikv.setup.store import ONE_REPLICA
 
 
 class StoreLimits(Feature):
@@ -25,9 +27,6 @@ class StoreLimits(Feature):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
-        from quorumquake.cluster.tikv.setup.store import ONE_REPLICA  # noqa: PLC0415
-
         described = self.run.cluster.describe()
         if store := releases.older_store(described, releases.OLDEST):
             oldest = releases.release_name(releases.OLDEST)
@@ -43,8 +42,6 @@ class StoreLimits(Feature):
 
     def _name_lacking(self, described: Mapping[str, Any]) -> Iterator[str]:
         """Yield sentences on the failpoints and settings that the run's faults may draw, and a store ignores."""
-        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
-
         versions = releases.versions_by_store(described).values()
         points = [name for name in releases.FAILPOINTS_SINCE if any(releases.lacks(each, name) for each in versions)]
         if points and needs_setup(self.spec.nemesis, Setup.FAILPOINTS):
@@ -55,8 +52,6 @@ class StoreLimits(Feature):
 
     def _leave_out_modes(self, described: Mapping[str, Any]) -> list[str]:
         """Remove the optional ways to commit and read that a store lacks from the workload, and return their names."""
-        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
-
         workload = self.run.workload
         if not isinstance(workload, HasModes) or not workload.has_transactions:
             return []

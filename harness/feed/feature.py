@@ -23,6 +23,8 @@ from quorumquake.harness.feed.service_safe_point import NOTE, ServiceSafePoint
 from quorumquake.harness.feed.subscriber import Subscriber
 from quorumquake.harness.records.feed import FEED
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
+lazy from quorumquake.harness.workers.own_client import own_clients
+lazy from quorumquake.reports.words.run_facts import store_versions
 
 
 class FeedWatch(RecordsCommits):
@@ -74,8 +76,6 @@ class FeedWatch(RecordsCommits):
             store = run.cluster.store("subscriber")
             stack.push_async_callback(store.close)
             return store
-        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
-
         stores = await stack.enter_async_context(own_clients(run))
         return stores.open()
 
@@ -102,6 +102,4 @@ class FeedWatch(RecordsCommits):
 
 
 def _store_versions(described: Mapping[str, Any]) -> list[str]:
-    from quorumquake.reports.words.run_facts import store_versions  # noqa: PLC0415 (a client process needs no report)
-
     return store_versions(described.get("stores"))

@@ -17,6 +17,7 @@ from quorumquake.harness.records.traces import TRACEPARENT
 from quorumquake.harness.tested_system import SystemUnderTest
 from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.registry import traits_of
+lazy from quorumquake.cluster.sim.service import SimService
 
 
 class HttpService(SystemUnderTest):
@@ -46,8 +47,6 @@ class HttpService(SystemUnderTest):
             return ServiceCluster(target, RemoteService(target, cluster.clock, proxy), cluster)
         if not isinstance(cluster, SimCluster):
             raise UsageError(f"--target {ASGI}MODULE:APP runs the service in the simulation; it needs --cluster sim")
-        from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
-
         streams = Streams(options.seed).below("service")
         service = SimService(target.removeprefix(ASGI), cluster, streams)
         return ServiceCluster(target, service, cluster, secrets_in(options.workload_options.get(MAPPING, "")))

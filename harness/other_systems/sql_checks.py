@@ -16,6 +16,7 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import is_built_in, traits_of
+lazy from quorumquake.checkers.txn.freshness import with_freshness
 
 
 def tests_the_level(workload: Workload) -> bool:
@@ -40,8 +41,6 @@ class LevelChecks:
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         """Add the check of fresh reads if the level promises them, and remove the checkers that lack their data."""
         if case.has_load and self._needs_freshness(case.context):
-            from quorumquake.checkers.txn.freshness import with_freshness  # noqa: PLC0415 (slow to import)
-
             checkers = with_freshness(checkers)
         # A checker without the data that it needs must not be listed as passed.
         has_timestamps = has_tikv_transactions(self.spec.server, self.spec.isolation, self.spec.reader)

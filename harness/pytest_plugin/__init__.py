@@ -5,7 +5,8 @@
         quorumquake()
 
 The marker takes the options of ``quorumquake run``, with underscores. Each seed is a test of its own, which
-pytest-xdist can give to another worker. The harness is imported at the first call.
+pytest-xdist can give to another worker. The harness is imported at the first call. These imports cannot be lazy:
+pytest reads each name of a plugin when it starts.
 """
 
 from collections import Counter

@@ -48,6 +48,11 @@ from quorumquake.nemesis.registry import (
     takes_stores_away,
 )
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
+lazy from quorumquake.cluster.linux import loop_disk
+lazy from quorumquake.cluster.tikv_in_docker import cluster as in_docker
+lazy from quorumquake.cluster.tikv_in_docker.dry_run import ASSUMED, AssumedDockerCluster
+lazy from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
+lazy from quorumquake.cluster.tikv_on_hosts.kubernetes import KubernetesCluster
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 _NO_CLIENT_GO: Final = Capability(
@@ -114,8 +119,6 @@ def _with_hosts(options: RunOptions, cluster: Cluster) -> Cluster:
         raise UsageError("this run had a hosts file, which a run folder cannot name: give --hosts again")
     if not isinstance(cluster, ExternalCluster):
         raise UsageError(f"--hosts needs {RUNNING}")
-    from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts  # noqa: PLC0415 (only needed here)
-
     return ClusterWithHosts(cluster, read_hosts(Path(options.hosts)), Path(options.hosts))
 
 
@@ -151,26 +154,22 @@ def without_engine(say: Callable[[str], None]) -> contextlib.AbstractContextMana
 
 
 def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) -> Cluster:
-    from quorumquake.cluster.linux.loop_disk import why_no_disks  # noqa: PLC0415 (only needed here)
-    from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
-    from quorumquake.cluster.tikv_in_docker.dry_run import ASSUMED, AssumedDockerCluster  # noqa: PLC0415 (slow)
-
-    def new(servers: DockerOptions) -> DockerCluster:
+    def new(servers: DockerOptions) -> in_docker.DockerCluster:
         servers = dataclasses.replace(servers, subnet=current_slot().own_subnet(servers.subnet))
-        if is_dry_run() and not engine_answers():
+        if is_dry_run() and not in_docker.engine_answers():
             say_assumed(ASSUMED)
             return AssumedDockerCluster(servers, options.used_library, options.releases[1:])
-        return DockerCluster.new(servers, "", options.used_library, options.releases[1:])
+        return in_docker.DockerCluster.new(servers, "", options.used_library, options.releases[1:])
 
     of_checks = {setup for feature in FEATURES for setup in feature.server_needs(options).setups}
     if options.docker is None:
-        cluster = DockerCluster.existing(options.cluster_choice.place, options.used_library)
+        cluster = in_docker.DockerCluster.existing(options.cluster_choice.place, options.used_library)
     else:
         has_disk_fault = any(kind_row(fault.kind).disk for fault in options.faults or ())
         disks = options.docker.disks or has_disk_fault or any(map(needs_disks, options.nemesis))
         servers = dataclasses.replace(options.docker, disks=disks)
         cluster = new(servers)
-        if not disks and Setup.DISKS in of_checks and cluster.shares_machine and not why_no_disks():
+        if not disks and Setup.DISKS in of_checks and cluster.shares_machine and not loop_disk.why_no_disks():
             cluster = new(dataclasses.replace(servers, disks=True))
         cluster.set_up_for(needs_of(options))
         if Setup.BACKUP_FOLDER in of_checks:
@@ -227,8 +226,6 @@ def settings_of(options: RunOptions) -> list[str]:
 
 
 def _in_kubernetes(options: RunOptions, proxy: Proxy | None) -> Cluster:
-    from quorumquake.cluster.tikv_on_hosts.kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
-
     if not options.image:
         raise UsageError(
             f"{options.cluster} comes from a file, not from --cluster: give --image to confirm a run there"

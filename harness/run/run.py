@@ -42,6 +42,7 @@ from quorumquake.harness.stored.records import record_sizes
 from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.nemesis.journal_healing import stopped_by
+lazy from quorumquake.harness.run.kubernetes import run_in_job
 
 
 class Finished(msgspec.Struct):
@@ -79,8 +80,6 @@ def _run_in(folder: RunFolder, plan: Plan, watcher: Watcher) -> Finished:
     spec = plan.spec
     if not spec.cluster_choice.in_kubernetes:
         return run_here(plan, folder, watcher)
-    from quorumquake.harness.run.kubernetes import run_in_job  # noqa: PLC0415 (only needed here)
-
     run_in_job(plan, folder, watcher.say)
     results = read_results(folder)
     return Finished(folder, results, history_of(check_of(spec), folder), ExitCode(results.exit_code), results.failure)

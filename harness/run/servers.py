@@ -29,6 +29,7 @@ from quorumquake.harness.config.given_options import cluster_in, docker_options,
 from quorumquake.harness.config.image_names import TAG
 from quorumquake.harness.config.server_settings import joined_settings, settings_of_role
 from quorumquake.harness.core.errors import UsageError
+lazy from quorumquake.cluster.tikv.topology.reader import read_topology
 
 
 def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
@@ -80,8 +81,6 @@ def with_topology_read(given: Mapping[str, Any]) -> dict[str, Any]:
     topology = given.get("topology")
     if not topology or isinstance(topology, Deployment):
         return dict(given)
-    from quorumquake.cluster.tikv.topology.reader import read_topology  # noqa: PLC0415 (slow, and only needed here)
-
     deployment = read_topology(topology)
     version = {"version": deployment.version} if TAG.fullmatch(deployment.version) else {}
     return {**version, **given, "topology": deployment}

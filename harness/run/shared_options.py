@@ -11,6 +11,7 @@ from quorumquake.harness.config.command_options import GUARDS
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.options import ACCESS, CERTIFICATES, HOSTS, KUBERNETES, RUN, SERVERS
 from quorumquake.harness.core.errors import UsageError
+lazy from quorumquake.harness.run.servers import with_topology_read
 
 _KNOWN_BUGS: Final = {name: RUN[name] for name in ("known", "only-new")}
 _PLACEMENT: Final = ("zones", "round-trips", "client-zone")
@@ -62,6 +63,4 @@ def _replaced_by(given: Mapping[str, Any]) -> list[str]:
         return ["topology", "kv", "replicas", "placement-rules", *_PLACEMENT]
     if not given.get("topology"):
         return []
-    from quorumquake.harness.run.servers import with_topology_read  # noqa: PLC0415 (slow, and `doctor` needs none)
-
     return ["version"] if "version" in with_topology_read(given) else []

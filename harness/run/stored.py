@@ -22,6 +22,7 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.stored.own_code import UnnamedWorkload, naming
+lazy from quorumquake.reports.run.html import write_run_report
 
 
 def features_of(spec: RunSpec) -> Features:
@@ -155,6 +156,4 @@ def write_report(
         UsageError: the options or the results of the run are damaged.
         EnvironmentFailure: the report cannot be written.
     """
-    from quorumquake.reports.run.html import write_run_report  # noqa: PLC0415 (slow, and a check does not need it)
-
     return write_run_report(folder, history, trace_url=trace_url, warning=warning, results=results)

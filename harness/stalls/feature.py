@@ -40,6 +40,11 @@ from quorumquake.harness.stalls.surroundings import FaultWatch, KeyWatch, create
 from quorumquake.harness.stalls.watch import Watch
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.workloads.parts.registry import prefix_of
+lazy from quorumquake.cluster.sim.bugs.catalogue import BUGS
+lazy from quorumquake.cluster.tikv import releases
+lazy from quorumquake.cluster.tikv.access import Access
+lazy from quorumquake.cluster.tikv.clients.client_go import build
+lazy from quorumquake.harness.workers.own_client import own_clients, own_probes
 
 
 class Stalls(RecordedCheck):
@@ -66,8 +71,6 @@ class Stalls(RecordedCheck):
         """Turn the probes on for a planted bug that only they can see. Without one, the simulation never stalls."""
         if not given.get("bug"):
             return {}
-        from quorumquake.cluster.sim.bugs.catalogue import BUGS  # noqa: PLC0415 (a check loads no cluster)
-
         bug = BUGS.get(given["bug"])
         return {"probes": True} if bug and bug.options.get("probes") else {}
 
@@ -98,8 +101,6 @@ class Stalls(RecordedCheck):
 
     async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
         """Omit the default probes if a store is too old, because the guarantees of its replicas are unknown."""
-        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
-
         if not self.settings.settles and releases.older_store(self.run.cluster.describe(), releases.OLDEST):
             self._is_omitted = True
             self.run.warn("this release is too old for the check for stalls")
@@ -116,12 +117,9 @@ class Stalls(RecordedCheck):
 
     def _prepare(self) -> bool:
         """Initialise the state of the probes. Return False, with a warning, if Go is missing."""
-        if not self.spec.simulated:
-            from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)
-
-            if not build.is_available():
-                self.run.warn(f"without Go {build.needed_go()}, the run cannot verify that regions and locks settle")
-                return False
+        if not self.spec.simulated and not build.is_available():
+            self.run.warn(f"without Go {build.needed_go()}, the run cannot verify that regions and locks settle")
+            return False
         self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
         self._faults = FaultWatch()
         self._conditions = partial(self._faults.conditions_in, self.run)
@@ -163,8 +161,6 @@ class Stalls(RecordedCheck):
     async def _open_probes(self, stack: contextlib.AsyncExitStack) -> Probes:
         if simulated := facilities_of(self.run.cluster).probes:
             return simulated()
-        from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
-
         end = self._prefix[:-1] + b"0" if self._prefix else b""  # "0" follows "/"
         return await stack.enter_async_context(own_probes(self.run, keys=(self._prefix, end)))
 
@@ -242,16 +238,12 @@ class Stalls(RecordedCheck):
         return op.replace(error=self._failure)
 
     def _end_key(self) -> bytes:
-        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
-
         return Access.of(self.spec).end_key
 
     async def _open_locks(self, stack: contextlib.AsyncExitStack) -> LockProbe:
         """Return the sweeper of all locks, with a new client of client-go that no fault has touched."""
         if self.spec.simulated or self.spec.uses_raw:
             return LockProbe(_no_locks)
-        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
-
         stores = await stack.enter_async_context(own_clients(self.run))
         return LockProbe(stores.open().sweep_locks)
 

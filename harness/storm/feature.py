@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from quorumquake.checkers.storm.checker import StormChecker
 from quorumquake.cluster.api import Evidence
@@ -32,9 +32,11 @@ from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.lane import run_range
 from quorumquake.nemesis.storm.schedule import storm_schedule
-
-if TYPE_CHECKING:
-    from quorumquake.workloads.storm import Storm
+lazy from quorumquake.cluster.hosts.threads import why_no_slow_threads
+lazy from quorumquake.cluster.tikv.settings.storm import storm_settings
+lazy from quorumquake.cluster.tikv.setup.layout import replicas_of
+lazy from quorumquake.harness.workers.own_client import own_probes
+lazy from quorumquake.workloads.storm import Storm
 
 _REPLICAS_PER_CORE: Final = 24  # with more, many steps are late
 _MOST_RANGES: Final = 64  # by default; one Python process drives all
@@ -63,8 +65,6 @@ class StormRanges(RecordedCheck):
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
         if workload != STORM or not cluster_in(given).new_servers:
             return {}
-        from quorumquake.cluster.hosts.threads import why_no_slow_threads  # noqa: PLC0415 (a check needs no host)
-
         replicas = given.get("replicas") or USUAL_REPLICAS
         ranges = min(_REPLICAS_PER_CORE * usable_cores() // replicas, _MOST_RANGES)
         servers = {} if given.get("topology") else {"pd": 1, "kv": replicas + 1}
@@ -82,8 +82,6 @@ class StormRanges(RecordedCheck):
     def server_needs(options: RunOptions) -> ServerNeeds:
         if options.workload != STORM:
             return ServerNeeds()
-        from quorumquake.cluster.tikv.settings.storm import storm_settings  # noqa: PLC0415 (a check needs no cluster)
-
         settings = partial(storm_settings, seed=options.seed if options.vary_settings else None)
         return ServerNeeds({"a storm needs these values instead of any others": settings})
 
@@ -101,8 +99,6 @@ class StormRanges(RecordedCheck):
                 raise UsageError(f"the step '{step.text}' needs {store} stores: add --kv {store}")
 
     def _replicas(self) -> int:
-        from quorumquake.cluster.tikv.setup.layout import replicas_of  # noqa: PLC0415 (a check needs no cluster)
-
         assert self.spec.docker is not None
         return replicas_of(self.spec.docker)
 
@@ -120,8 +116,6 @@ class StormRanges(RecordedCheck):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
-
         await cast("RegionOrders", self.run.cluster.faults).take_over_regions()
         with self.run.writer(STORM_RECORD) as writer:
             self._record = writer.add

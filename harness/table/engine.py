@@ -2,14 +2,12 @@
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.tikv.pd.api import PdApi
+lazy from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 
 _WHOLE: Final = (TABLE_PREFIX, TABLE_END)
 _RULES: Final = 3  # PD's label rules; the first covers the whole table
@@ -28,8 +26,6 @@ async def load_and_evict(api: PdApi, keys: Sequence[bytes], draw: Stream, clock:
 
     A store without the engine ignores the label. PD splits regions at the ends of a labelled range.
     """
-    from quorumquake.cluster.tikv.pd.api import PdError  # noqa: PLC0415 (a check imports no cluster)
-
     rule, loads = 0, True
     while True:
         name = f"cache-{rule}"

@@ -19,6 +19,9 @@ from quorumquake.harness.records.table.selects import TABLE
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.table.engine import engine_settings, load_and_evict
 from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table
+lazy from quorumquake.cluster.tikv import releases
+lazy from quorumquake.cluster.tikv.access import Access
+lazy from quorumquake.cluster.tikv.pd.api import PdApi
 
 _PANIC: Final = "index-lookup-panic"
 _NOT_IN_KEYSPACES: Final = "a store looks for the rows of a lookup outside their keyspace"
@@ -72,17 +75,12 @@ class TableReads(Feature):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
-
         versions = releases.versions_by_store(self.run.cluster.describe()).values()
         if _has_keyspaces(self.spec) or any(releases.lacks(version, releases.INDEX_LOOKUP) for version in versions):
             cast("Table", self.run.workload).queries.has_lookups = False
         yield
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
-        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check imports no cluster)
-        from quorumquake.cluster.tikv.pd.api import PdApi  # noqa: PLC0415
-
         api = PdApi(self.run.cluster.pd_addresses, access=Access.of(self.spec))
         try:
             await load_and_evict(api, self.run.workload.split_keys(), Streams(self.spec.seed)("engine"), clock)

@@ -15,6 +15,7 @@ from quorumquake.harness.records.series import SERIES, Sample
 from quorumquake.harness.watch.beginning import warnings_at_start
 from quorumquake.harness.watch.leaders import record_leaders
 from quorumquake.harness.watch.watch import ClusterWatch
+lazy from quorumquake.harness.watch.sampler import Sampler
 
 _LIVE_NS: Final = SECOND // 2  # between two looks at a simulated cluster
 
@@ -86,8 +87,6 @@ class Watching(Feature):
             if self._live_watch:
                 group.create_task(self._keep_fresh(self._live_watch, clock))
             if self._watch and not run.cluster.deterministic:
-                from quorumquake.harness.watch.sampler import Sampler  # noqa: PLC0415 (psutil is slow to load)
-
                 sampler = Sampler(self._watch, run.cluster, self._add_sample)
                 for follow in (sampler.follow, sampler.follow_machine, sampler.follow_remote_servers):
                     group.create_task(self._warn_of_failure(follow, clock))

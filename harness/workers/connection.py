@@ -6,15 +6,13 @@ import itertools
 import os
 import signal
 import socket
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INFO, Op, TimedOp
 from quorumquake.harness.system.aio import Framed, shield
 from quorumquake.harness.workers import messages
-
-if TYPE_CHECKING:
-    from quorumquake.harness.workers.pool import WorkerPool
+lazy from quorumquake.harness.workers.pool import WorkerPool
 
 # Errors of operations that were open when their client process ended.
 DIED: Final = "worker-died"

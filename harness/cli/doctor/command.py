@@ -12,7 +12,7 @@ import shlex
 import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorumquake.cluster.sql.connection import DRIVERS
 from quorumquake.harness.cli.doctor.clients import CLIENTS
@@ -23,10 +23,23 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.harness.system.memory import amount
 from quorumquake.reports.terminal.console import as_json, show
-
-if TYPE_CHECKING:
-    from quorumquake.cluster.api import Capability
-    from quorumquake.cluster.hosts.docker.engine import Engine
+lazy from quorumquake.cluster.api import FAULT_ABILITIES, INJECTIONS, Capability
+lazy from quorumquake.cluster.hosts.docker import (
+    debug_images,
+    free_memory,
+    images,
+    locality,
+    memory_plan,
+    remote,
+    trials,
+)
+lazy from quorumquake.cluster.hosts.docker.engine import Engine
+lazy from quorumquake.cluster.tikv.settings.disk_size import is_low_space
+lazy from quorumquake.cluster.tikv.setup.layout import PROGRAMS
+lazy from quorumquake.harness.cli.doctor.cluster import cluster_facts, try_cluster
+lazy from quorumquake.harness.cli.doctor.release import bugs_of_cluster, bugs_of_images
+lazy from quorumquake.harness.cli.hosts_commands import examine_nodes
+lazy from quorumquake.nemesis.registry import NEMESES, select, why_unavailable
 
 _REQUIRED: Final = (  # click and msgspec are imported by now
     "docker",
@@ -68,8 +81,6 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
 
 
 def _examine_hosts(path: Path) -> list[Diagnosis]:
-    from quorumquake.harness.cli.hosts_commands import examine_nodes  # noqa: PLC0415 (slow)
-
     return [Diagnosis(*finding) for finding in examine_nodes(path)]
 
 
@@ -88,9 +99,6 @@ def examine(typed: Mapping[str, Any] | None = None) -> list[Diagnosis]:
 
 def _cluster(typed: dict[str, Any]) -> Iterator[Diagnosis]:
     if "cluster" in typed:
-        from quorumquake.harness.cli.doctor.cluster import cluster_facts, try_cluster  # noqa: PLC0415
-        from quorumquake.harness.cli.doctor.release import bugs_of_cluster  # noqa: PLC0415
-
         works, text = try_cluster(typed)
         yield Diagnosis("cluster", "ok" if works else "wrong", text)
         if works:
@@ -121,11 +129,9 @@ def _sql() -> Iterator[Diagnosis]:
 
 def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield diagnoses of the Docker engine, of its images, disk and memory, and of the faults that it allows."""
-    from quorumquake.cluster.hosts.docker import engine, locality, remote, trials  # noqa: PLC0415
-
     found: list[Diagnosis] = []
     try:
-        with contextlib.closing(engine.Engine()) as docker:
+        with contextlib.closing(Engine()) as docker:
             is_local = locality.shares_machine(docker)
             found += _images(docker, typed, is_local=is_local)
             faults = trials.local_capabilities() if is_local else remote.remote_capabilities(docker)
@@ -151,8 +157,6 @@ def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
 
 
 def _release(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
-    from quorumquake.harness.cli.doctor.release import bugs_of_images  # noqa: PLC0415
-
     if "cluster" not in typed:
         yield bugs_of_images({"TiKV": _image_of("kv-image", typed), "PD": _image_of("pd-image", typed)})
 
@@ -164,8 +168,6 @@ def _image_of(option: str, typed: Mapping[str, Any]) -> str:
 
 def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iterator[Diagnosis]:
     """Yield for each image that a run needs whether the engine has it."""
-    from quorumquake.cluster.hosts.docker import images  # noqa: PLC0415
-
     pull = "a run will pull it; without a registry, add it with `docker load`"
     needed = [
         ("image of PD", _image_of("pd-image", typed), pull),
@@ -191,9 +193,6 @@ def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iter
 
 def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
     """Measure the disk on which the stores will keep their data."""
-    from quorumquake.cluster.hosts.docker import remote  # noqa: PLC0415
-    from quorumquake.cluster.tikv.settings.disk_size import is_low_space  # noqa: PLC0415
-
     subject = "docker's disk"
     folder = engine.info.get("DockerRootDir", "")
     try:
@@ -213,9 +212,6 @@ def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
 
 def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Diagnosis:
     """Compare the free memory with what the nodes of a deep run need. It pulls and derives no image."""
-    from quorumquake.cluster.hosts.docker import debug_images, free_memory, memory_plan  # noqa: PLC0415
-    from quorumquake.cluster.tikv.setup.layout import PROGRAMS  # noqa: PLC0415
-
     subject = "docker's memory"
     image = _image_of("kv-image", typed)
     unknown = ""
@@ -249,9 +245,6 @@ def _nemeses(mechanisms: Mapping[str, Capability]) -> Iterator[Diagnosis]:
 
     The result omits the nemeses that act only on the clients.
     """
-    from quorumquake.cluster.api import FAULT_ABILITIES, INJECTIONS  # noqa: PLC0415
-    from quorumquake.nemesis.registry import NEMESES, select, why_unavailable  # noqa: PLC0415
-
     found = dict.fromkeys(INJECTIONS, mechanisms["kill, stop, pause"]) | dict(mechanisms)
     found |= dict.fromkeys(FAULT_ABILITIES["clocks"], mechanisms["clock"])
     found |= dict.fromkeys(FAULT_ABILITIES["disks"], mechanisms["disks"])
