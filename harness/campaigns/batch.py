@@ -31,9 +31,10 @@ from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import try_writing
-from quorumquake.reports.drill.comparison import comparison_text
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.result import LimitOutcome
-from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show
 from quorumquake.reports.words.run_facts import planted_bug, planted_words
 from quorumquake.reports.words.verdicts import tested_cluster
@@ -200,9 +201,9 @@ def publish(
     else:
         for name, outcome in outcomes.items():
             if outcome.drill:
-                show(f"{name}:\n{drill_screen(outcome.drill)}\n")
+                show(f"{name}:\n{screen_text(drill_document(outcome.drill))}\n")
             if outcome.comparison:
-                show(f"{name}:\n{comparison_text(outcome.comparison)}\n")
+                show(f"{name}:\n{screen_text(comparison_document(outcome.comparison))}\n")
         show(
             runs_text(outcomes, code, tested, limits)
             if output.details

@@ -8,8 +8,9 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.drill.folder import read_drill, runs_in, write_drill
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.reports.document.publish import try_writing
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.drill.result import DRILL_RESULT, DrillResult
-from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.terminal.console import as_json, say, show
 
 
@@ -22,7 +23,7 @@ def check_drill(folder: Path, check_runs: Callable[[list[str]], ExitCode], *, as
     result = read_drill(folder)
     code = worst_code([of_runs, result.code])
     if code == result.code:
-        show(f"\n{drill_screen(result)}" if as_text else as_json(result))
+        show(f"\n{screen_text(drill_document(result))}" if as_text else as_json(result))
     else:
         say("the drill keeps its table, because these verdicts of its runs were not stored")
     return code
@@ -43,5 +44,5 @@ def update_drill(folder: Path, *, save: bool) -> None:
 
 
 def _loses(stored: DrillResult, new: DrillResult) -> bool:
-    tables = ([repeat.table for repeat in each.repeats] for each in (stored, new))
+    tables = ([repeat.table for repeat in drill.repeats] for drill in (stored, new))
     return stored.code == ExitCode.ANOMALY != new.code or not keeps_figures(*tables)

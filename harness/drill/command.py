@@ -26,8 +26,9 @@ from quorumquake.harness.run.run import Finished, run
 from quorumquake.nemesis.drill import expected_words
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.drill.comparison import comparison_text
-from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.drill.comparison import comparison_document
+from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.progress import LiveLine
 from quorumquake.reports.words.verdicts import tested_cluster
@@ -83,11 +84,11 @@ def drill(
         return code
     for name, entry in zip("AB", of_sides, strict=False):
         if entry.drill and (entry.code not in (ExitCode.VALID, ExitCode.INTERRUPTED) or entry.drill.limits):
-            show(f"side {name}:\n{drill_screen(entry.drill)}\n")
+            show(f"side {name}:\n{screen_text(drill_document(entry.drill))}\n")
     if last.comparison:
-        show(comparison_text(last.comparison))
+        show(screen_text(comparison_document(last.comparison)))
     elif last.drill:
-        show(drill_screen(last.drill))
+        show(screen_text(drill_document(last.drill)))
     return code
 
 

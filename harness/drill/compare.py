@@ -10,8 +10,8 @@ from quorumquake.harness.drill.folder import read_drill
 from quorumquake.harness.drill.row_pair import RowPair, payments_of
 from quorumquake.harness.drill.shifts import RELEVANT_SHARE, RISK
 from quorumquake.harness.drill.verdict import loss_phrase
-from quorumquake.reports.document.publish import try_writing
-from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
+from quorumquake.reports.document.publish import publish
+from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.result import (
     ChangedSetting,
     ComparedFailure,
@@ -19,7 +19,6 @@ from quorumquake.reports.drill.result import (
     DrillResult,
     DrillSide,
 )
-from quorumquake.reports.terminal.console import as_json, show
 
 _NAMED: Final = 3  # rows in a headline
 
@@ -38,8 +37,8 @@ def compare_drills(
     if common := _runs_of(a) & _runs_of(b):
         raise UsageError(f"both {path_a} and {path_b} contain the run {min(common)}")
     comparison = comparison_of(a, b, (path_a, path_b))
-    show(as_json(comparison) if typed.get("format") == "json" else comparison_text(comparison, page))
-    return try_writing(lambda: write_comparison_page(comparison, page), comparison.code) if page else comparison.code
+    json = comparison if typed.get("format") == "json" else None
+    return publish(comparison_document(comparison, page=page), json=json, page=page)
 
 
 def _runs_of(drill: DrillResult) -> set[Path]:
@@ -84,7 +83,7 @@ def _anomalies(drill: DrillResult) -> list[str]:
 
 def _side(path: str, drill: DrillResult) -> DrillSide:
     return DrillSide(
-        path, drill.code, drill.headline, drill.tested, drill.is_simulated, len(drill.repeats), drill.facts
+        path, drill.code, drill.headline, drill.tested, drill.is_simulated, len(drill.repeats), drill.facts, drill.page
     )
 
 
@@ -113,7 +112,8 @@ def _verdict(
 ) -> tuple[ExitCode, str]:
     """Return the exit code and the headline. ``new`` has the anomalies that only B has."""
     figures = [figure for row in rows for figure in row.columns.values() if figure.judgement != "not-judged"]
-    phrases = [f"B has {listed(new)}, and A has not"] if new else []
+    losses = [f"B had {loss}"] if (loss := loss_phrase(b.repeats)) else []
+    phrases = [*losses, f"B has {listed(new)}, and A has not"] if new else []
     phrases += [f"B is worse in {where}"] if (where := _where(rows, "worse")) else []
     code = ExitCode.ANOMALY if phrases else ExitCode.UNKNOWN if gaps else ExitCode.VALID
     phrases += [f"B is better in {better}"] if (better := _where(rows, "better")) else []
@@ -124,7 +124,7 @@ def _verdict(
         phrases.append(f"{unknown} cannot be judged")
     if code == ExitCode.VALID and (skipped := [row.failure for row in rows if not row.columns]):
         phrases.append(f"neither drill could have {_some(skipped)}")
-    phrases += [f"B had {loss}"] if (loss := loss_phrase(b.repeats)) else []
+    phrases += [] if new else losses
     return code, ("Unknown: " if code == ExitCode.UNKNOWN and not better else "") + "; ".join(phrases)
 
 

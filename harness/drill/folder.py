@@ -23,9 +23,10 @@ from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.records import unverifiable
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_of
-from quorumquake.reports.drill.page import write_drill_page
+from quorumquake.reports.document.publish import write_page
 from quorumquake.reports.drill.result import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
 from quorumquake.reports.drill.summary import summarise
+from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.words.verdicts import first_finding, headline
 
@@ -154,4 +155,4 @@ def write_drill(result: DrillResult) -> None:
     """Write the page of a drill and, unless it is only one run, ``drill.json``. Raises EnvironmentFailure."""
     if is_drill_folder(Path(result.folder)):
         RunFolder.write_json(Path(result.folder, DRILL_RESULT), result)
-    write_drill_page(result, Path(result.page))
+    write_page(drill_document(result), Path(result.page))

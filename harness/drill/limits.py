@@ -1,7 +1,7 @@
 """The limits on the figures of a drill, such as ``down < 30s``, and whether they hold."""
 
 from collections.abc import Mapping, Sequence
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
@@ -9,20 +9,9 @@ from quorumquake.harness.config.limits import WORST_FIRST, Limit, Unit, Verdict
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.records.drill.table import Row, Service
-from quorumquake.reports.drill.result import COLUMNS, FailureSummary, LimitOutcome, Repeat, margin_words
-from quorumquake.reports.drill.summary import amount_words, down_of, figure_of, figure_words, rows_of
-
-_PREDICATES: Final = {  # by column: what a failure did, with a place for the figure
-    "lost": "lost {}",
-    "in-doubt": "left {} in doubt",
-    "down": "stopped writes for {}",
-    "reads-down": "stopped reads for {}",
-    "failed": "made {} of the payments fail",
-    "slow": "had a p99 of {}",
-    "whole-again": "took {} until the replicas were whole again",
-    "failed-after": "made {} of the payments fail in the worst ten seconds after its repair",
-}
-_OF_PLANNED_STARTS: Final = ("failed", "slow", "failed-after")  # a payment that the harness begins late counts in these
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.result import FailureSummary, LimitOutcome, Repeat, margin_words
+from quorumquake.reports.drill.summary import amount_words, bounds_words, figure_of, rows_of
 
 
 class _Judged(NamedTuple):
@@ -51,7 +40,10 @@ class DrillLimit(Limit):
         if self.measure == "lost" and not self.failure:  # a transfer can also be lost between two failures
             judged += [self._judge_total(repeat) for repeat in repeats]
         worst = _worst(judged)
-        phrases = [f"at worst, {worst.why}" if worst.verdict == "holds" else worst.why]
+        at_worst = "at worst, " if worst.verdict == "holds" else ""
+        if repeats[1:] and worst.verdict != "unknown":  # the table has medians, and the sum of the losses
+            at_worst = f"in the worst of {len(repeats)} repeats, "
+        phrases = [at_worst + worst.why]
         if not self.failure and failures:
             others = [
                 name
@@ -82,11 +74,11 @@ class DrillLimit(Limit):
         if row.state != "measured":
             return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
         figure = row.service and _p99_of_all(row.service) if self.measure == "slow" else figure_of(row, self.measure)
-        judged = self._judge_figure(row.failure, figure)
-        if judged.verdict == "holds" and (down := down_of(row, self.measure)) and down.unseen > judged.size:
+        column, judged = COLUMNS[self.measure], self._judge_figure(row.failure, figure)
+        if judged.verdict == "holds" and (down := column.outage(row)) and down.unseen > judged.size:
             why = f"in {row.failure}, an outage of {amount_words(down.unseen, 'seconds')} could have gone unseen"
             return _Judged("holds", why, down.unseen) if self.allows(down.unseen) else _Judged("unknown", why)
-        if judged.verdict == "broken" and self.measure in _OF_PLANNED_STARTS and row.is_harness_limit:
+        if judged.verdict == "broken" and column.counts_late_starts and row.is_harness_limit:
             return judged._replace(verdict="unknown", why=f"{judged.why}, but the harness did not keep the rate")
         return judged
 
@@ -97,7 +89,7 @@ class DrillLimit(Limit):
     def _judge_figure(self, subject: str, figure: Figure | None) -> _Judged:
         if figure is None:
             return _Judged("unknown", f"{subject} has no figure for {self.measure}")
-        words = f"{subject} {_PREDICATES[self.measure].format(figure_words(figure, self.unit))}"
+        words = f"{subject} {COLUMNS[self.measure].in_limit.format(bounds_words(self.measure, figure))}"
         verdict, size = self.decide(figure)
         if figure.most is None and self.measure == "slow":
             words += ", because more than 1% of the payments got no answer"

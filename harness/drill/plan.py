@@ -26,7 +26,8 @@ from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import try_writing
-from quorumquake.reports.drill.result import COLUMNS, DRILL_RESULT, WORKLOAD, DrillResult
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.result import DRILL_RESULT, WORKLOAD, DrillResult
 
 
 class PlannedDrill:

@@ -14,8 +14,8 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.drill.shifts import Tested, judge_shift
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Row, title_among
+from quorumquake.reports.drill.columns import COLUMNS
 from quorumquake.reports.drill.result import (
-    COLUMNS,
     ComparedFailure,
     ComparedFigure,
     DrillResult,
@@ -25,12 +25,6 @@ from quorumquake.reports.drill.result import (
 from quorumquake.reports.drill.summary import amount_words, figures_of, rows_of, summary_of
 from quorumquake.reports.statistics.rank_test import can_differ
 
-# A smaller difference is never relevant. Every loss of B is relevant, unless A has lost transfers too.
-_FLOORS: Final = {"in-doubt": 5.0, "down": 1.0, "reads-down": 1.0, "failed": 0.02, "slow": 0.02, "whole-again": 2.0}
-_FLOORS["failed-after"] = 0.05  # ten seconds have few payments
-_FLOOR_OF_LOSS: Final = 5.0
-_GROW_WITH_LOAD: Final = ("lost", "in-doubt")
-_GROW_WITH_TIME: Final = ("in-doubt", "failed", "slow", "whole-again", "failed-after")
 _OWN_LENGTH: Final = ("rolling-restart", "upgrade")  # these last as long as the servers need
 _SAME_LENGTH: Final = 0.15  # the share by which the measured lengths of a fault may differ
 _FIRST_TO_LAST: Final[tuple[Judgement, ...]] = ("worse", "better", "more-repeats", "unknown", "equal", "not-judged")
@@ -40,9 +34,14 @@ _OBSTACLES: Final = {
 }
 
 
+def _timed_columns() -> list[str]:
+    """Return the columns whose figures depend on time: all but the losses."""
+    return [column for column in COLUMNS if column != "lost"]
+
+
 def most_tests(failures: Sequence[str], judged: Sequence[str]) -> int:
     """Return how many figures a comparison of these failures may have to test. ``judged`` has ``--judge``."""
-    columns = [column for column in _FLOORS if not judged or column in judged]
+    columns = [column for column in _timed_columns() if not judged or column in judged]
     return max(1, len(failures) * len(columns) + sum(failure in DISASTERS for failure in failures))
 
 
@@ -52,7 +51,7 @@ class RowPair:
     def __init__(self, failure: str, a: DrillResult, b: DrillResult, judged: Sequence[str]) -> None:
         self.failure = failure
         self._named = judged
-        self._left_out = _FLOORS.keys() - judged if judged else set[str]()
+        self._left_out = set(_timed_columns()).difference(judged) if judged else set[str]()
         self._a, self._b = rows_of(a.repeats, failure), rows_of(b.repeats, failure)
         old, new = self.lengths = _length(self._a), _length(self._b)
         is_planned = failure not in _OWN_LENGTH and old > 0 and new > 0
@@ -61,23 +60,30 @@ class RowPair:
         self.has_other_length = is_planned and (has_other_option or not math.isclose(old, new, rel_tol=_SAME_LENGTH))
         self._unfair: dict[str, str] = {}  # why a column is not judged
         if payments_of(a) != payments_of(b):
-            self._unfair |= dict.fromkeys(_GROW_WITH_LOAD, "it grows with the load, which differs")
+            self._unfair |= {
+                name: "it grows with the load, which differs"
+                for name, column in COLUMNS.items()
+                if column.grows_with_load
+            }
         if self.has_other_length:
-            self._unfair |= dict.fromkeys(_GROW_WITH_TIME, "it depends on the length of the fault, which differs")
+            why = "it depends on the length of the fault, which differs"
+            self._unfair |= {name: why for name, column in COLUMNS.items() if column.grows_with_time}
         self.has_other_steps = len({row.digest for row in (*self._a, *self._b) if row.state == "measured"}) > 1
         if self.has_other_steps:
             self._unfair |= dict.fromkeys(COLUMNS, "the rows have the same name, but different steps")
         self.crowding = next(filter(None, (repeat.crowding_in(failure) for repeat in (*a.repeats, *b.repeats))), "")
         if self.crowding:
-            self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {self.crowding}")
+            self._unfair |= dict.fromkeys(_timed_columns(), f"the machine was crowded: {self.crowding}")
 
     @property
     def tests(self) -> int:
         """How many of its figures the rank test could call worse or better."""
-        fair = (column for column in _FLOORS if column not in self._unfair and column not in self._left_out)
+        fair = (column for column in _timed_columns() if column not in self._unfair and column not in self._left_out)
         have_lost = all(any(figure.least for figure in figures_of(rows, "lost")) for rows in (self._a, self._b))
         sides = {column: (figures_of(self._a, column), figures_of(self._b, column)) for column in fair}
-        differing = sum(can_differ([both], _FLOORS[column]) for column, both in sides.items() if all(both))
+        differing = sum(
+            can_differ([both], COLUMNS[column].least_difference) for column, both in sides.items() if all(both)
+        )
         return differing + (1 if have_lost else 0)
 
     @property
@@ -113,7 +119,7 @@ class RowPair:
             lucky = ComparedFigure(a, b, "unknown", "only A lost transfers, but B may have been lucky")
             return lucky if a.highest.least else ComparedFigure(a, b, "equal", "neither lost a transfer")
         old, new = figures_of(self._a, column), figures_of(self._b, column)
-        tested = judge_shift(old, new, _FLOORS.get(column, _FLOOR_OF_LOSS), tests)
+        tested = judge_shift(old, new, COLUMNS[column].least_difference, tests)
         fails_over_less = tested.obstacle == "censored" and _censored_share(new) > _censored_share(old)
         words = _evidence(tested, COLUMNS[column].unit)
         may_be_worse = fails_over_less or tested.judgement == "more-repeats"

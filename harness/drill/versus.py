@@ -23,8 +23,8 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.drill import PlannedFailure
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.document.publish import try_writing
-from quorumquake.reports.drill.comparison import write_comparison_page
+from quorumquake.reports.document.publish import try_writing, write_page
+from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.result import DrillComparison, DrillResult
 
 COMPARISON_PAGE: Final = "comparison.html"  # both are in the folder of side B
@@ -127,6 +127,6 @@ def _conclude_sides(a: DrillResult, b: DrillResult) -> DrillComparison:
 
     def write() -> None:
         RunFolder.write_json(Path(b.folder, COMPARISON_RESULT), comparison)
-        write_comparison_page(comparison, Path(comparison.page))
+        write_page(comparison_document(comparison), Path(comparison.page))
 
     return replace(comparison, code=try_writing(write, comparison.code))

@@ -19,8 +19,8 @@ from quorumquake.reports.campaigns.many_runs import (
 )
 from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.drill.comparison_junit import add_compared_rows
-from quorumquake.reports.drill.junit import add_rows
+from quorumquake.reports.document.junit import _add_case
+from quorumquake.reports.drill.cases import comparison_cases, drill_cases
 from quorumquake.reports.drill.result import LimitOutcome
 
 _TEXT: Final = 1_000  # characters of an explanation
@@ -73,10 +73,10 @@ def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
 
 
 def _add_rows_of_drills(suite: ET.Element, name: str, outcome: RunOutcome) -> None:
-    if outcome.drill:
-        add_rows(suite, name, outcome.drill)
-    if outcome.comparison:
-        add_compared_rows(suite, name, outcome.comparison)
+    for case in drill_cases(name, outcome.drill) if outcome.drill else ():
+        _add_case(suite, case)
+    for case in comparison_cases(name, outcome.comparison) if outcome.comparison else ():
+        _add_case(suite, case)
 
 
 def annotate_github(

@@ -6,8 +6,11 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import upper_first
 from quorumquake.reports.campaigns.many_runs import bugs_lines, known_in, outcomes_headline, remarks_of, tested_facts
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.drill.markdown import comparison_blocks, drill_blocks
+from quorumquake.reports.document.markdown import markdown_of
+from quorumquake.reports.document.model import Document, Section
+from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.result import LimitOutcome
+from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.terminal.markdown import markdown_table, markdown_text
 from quorumquake.reports.words.known import known_labels
 
@@ -28,13 +31,10 @@ def _blocks(outcomes: Mapping[str, RunOutcome], tested: str, limits: Sequence[Li
         yield f"{upper_first(name)}: {markdown_text(fact)}"
     yield _limits_table(limits)
     for name, outcome in sorted(outcomes.items(), key=lambda entry: not entry[1].comparison):
-        if outcome.drill or outcome.comparison:
-            yield f"#### {markdown_text(f'{upper_first(name)}: {outcome.headline}')}"
-        if outcome.comparison:
-            yield from comparison_blocks(outcome.comparison)
-        if outcome.drill:
-            yield from drill_blocks(outcome.drill)
-            yield _limits_table(outcome.drill.limits)
+        table = outcome.drill and drill_document(outcome.drill)
+        if document := table or (outcome.comparison and comparison_document(outcome.comparison)):
+            section = Section(f"{upper_first(name)}: {outcome.headline}", document.blocks)
+            yield markdown_of(Document("", outcome.code, [section])).partition("\n\n")[2].rstrip()
     runs = {name: outcome for name, outcome in outcomes.items() if not (outcome.drill or outcome.comparison)}
     yield markdown_table(["Run", "Verdict", "Why"], ([name, run.verdict, _why(run)] for name, run in runs.items()))
     known = known_in(outcomes.values())

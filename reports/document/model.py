@@ -1,6 +1,6 @@
 """The blocks of a document. They hold plain text, and know nothing of terminals, Markdown or HTML."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
 from enum import IntEnum
 from pathlib import PurePath
@@ -135,9 +135,9 @@ class Table(_Part):
 
 @dataclass(frozen=True)
 class Figure(_Part):
-    """A plot, or other HTML that is escaped already. Only the page shows it."""
+    """A plot, or other HTML that is escaped already. Only the page shows it, so only the page calls a function."""
 
-    html: Markup
+    html: Markup | Callable[[], Markup]
     caption: Words = ""
     _: KW_ONLY
     level: Level = Level.PAGE

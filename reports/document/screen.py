@@ -1,6 +1,6 @@
 """Writes a document for a terminal of 80 columns. Only a path or a command can be wider."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from rich.cells import cell_len
@@ -39,9 +39,18 @@ def screen_text(document: Document, *, details: bool = False) -> str:
 
     Rich decides on the colours: it honours ``NO_COLOR``, ``FORCE_COLOR`` and ``TERM=dumb``.
     """
+    return _coloured(_lines(document, Level.DETAILS if details else Level.SCREEN))
+
+
+def blocks_text(blocks: Sequence[Block], level: Level = Level.SCREEN) -> str:
+    """Return blocks without a headline, for a terminal that shows the verdict already."""
+    return _coloured(_blocks(shown(blocks, level), level)).lstrip("\n")
+
+
+def _coloured(lines: Iterable[Line]) -> str:
     console = Console(highlight=False)
     with console.capture() as capture:
-        for line in _lines(document, Level.DETAILS if details else Level.SCREEN):
+        for line in lines:
             text = RichText.assemble(*((words, _MARK_STYLES.get(mark, mark)) for words, mark in line))
             text.rstrip()
             console.print(text, soft_wrap=True)

@@ -1,62 +1,112 @@
-"""Two drills side by side, as text for a terminal and as a page."""
+"""The document of two drills side by side."""
 
-from collections.abc import Sequence
+import os
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-from quorumquake.harness.core.text import count, printable, upper_first
-from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.reports.drill.figures import figure_text, median_text, range_text
-from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
-from quorumquake.reports.drill.result import (
-    COLUMNS,
-    ComparedFailure,
-    ComparedFigure,
-    DrillComparison,
-    DrillSide,
-    Summary,
+from quorumquake.harness.config.options import LABELS
+from quorumquake.harness.core.text import count
+from quorumquake.reports.document.model import (
+    Block,
+    Bullets,
+    Document,
+    Fact,
+    Level,
+    Note,
+    Row,
+    Section,
+    Table,
+    Text,
+    Words,
+    file_link,
+    verdict_text,
 )
-from quorumquake.reports.drill.table import HEADS
-from quorumquake.reports.pages.render import render_page
-from quorumquake.reports.terminal.first_screen import fit
-from quorumquake.reports.terminal.text_page import Page
-from quorumquake.reports.words.run_facts import label_words
+from quorumquake.reports.drill.cases import comparison_cases
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.result import ComparedFailure, ComparedFigure, DrillComparison, DrillSide, Summary
+from quorumquake.reports.drill.summary import figure_text, median_text, range_text
 
-_ALL_FIGURES: Final = 2  # with more failures than this, the terminal leaves out some figures
-_SETTINGS: Final = 6  # on the terminal
-_NAME: Final = 20  # characters
-_STYLES: Final = {"worse": "red", "better": "green"}
+_ALL_FIGURES: Final = 2  # with more failures than this, the first screen leaves out some figures
+_SETTINGS: Final = 6  # on the first screen
 _NOT_SET: Final = "not set"
 
 
-class ComparedWords(NamedTuple):
-    """One figure of both drills in words. ``a`` and ``b`` are the median and the range."""
-
-    column: str
-    a: tuple[str, str]
-    b: tuple[str, str]
-    judgement: str
-    test: str
-
-
-def compared_figures(row: ComparedFailure) -> list[ComparedWords]:
-    """Return each figure of a row in words."""
-    return [
-        ComparedWords(
-            column,
-            _words(column, figure.a),
-            _words(column, figure.b),
-            _judgement(figure),
-            figure.test,
-        )
-        for column, figure in row.columns.items()
-        if column in COLUMNS
+def comparison_document(comparison: DrillComparison, name: str = "B against A", page: Path | None = None) -> Document:
+    """Return the comparison. ``name`` begins the names of its cases. ``page`` replaces the place of its page."""
+    report = str(page or comparison.page)
+    compared = [row for row in comparison.rows if row.columns]
+    is_short = len(compared) > _ALL_FIGURES
+    heads = ["failure", "figure", "A", "B", "B is", Text("why", level=Level.SUMMARY)]
+    rows = [shown for row in compared for shown in _rows(row, is_short=is_short)]
+    figures: list[Block] = [
+        Table(heads, rows, figures=(2, 3), caption="The median of the runs, and their range. Less is better."),
+        *(Note("unknown", f"{row.failure}: {row.why}") for row in comparison.rows if not row.columns),
     ]
+    blocks = [
+        *(Note("note", note) for note in comparison.notes),
+        *_side("A", comparison.a, report),
+        *_side("B", comparison.b, report),
+        *_changed_settings(comparison),
+        Section("Each failure", figures, anchor="figures"),
+        Section("The test", [Bullets(_method(comparison))], anchor="method"),
+        Section("The two drills", [_facts_table(comparison.a, comparison.b)], anchor="drills", level=Level.PAGE),
+    ]
+    more = comparison.settings[_SETTINGS:]
+    rest = [count(len(more), "more changed setting")] if more else []
+    rest += ["the figures that are neither worse nor better"] if is_short else []
+    return Document(
+        comparison.headline,
+        comparison.code,
+        blocks,
+        cases=comparison_cases(name, comparison),
+        about=["comparison of two drills"],
+        report=report,
+        footer=f"The {'report' if report else 'page of --out FILE'} also has {' and '.join(rest)}." if rest else "",
+    )
 
 
-def changed_settings(comparison: DrillComparison) -> list[tuple[str, str, str]]:
-    """Return the name of each setting that differs, with its values in A and in B."""
-    return [(setting.name, setting.a or _NOT_SET, setting.b or _NOT_SET) for setting in comparison.settings]
+def _side(name: str, side: DrillSide, report: str) -> Iterator[Fact]:
+    has_link = report and side.page and os.path.isfile(side.page)  # noqa: PTH113 (Path fails for a very long name)
+    link = file_link(os.path.relpath(side.page, Path(report).parent)) if has_link else ""
+    yield Fact(name, [Text(side.path, link=link), f": {count(side.repeats, 'run')} on {side.tested}"])
+    yield Fact(name, "; ".join(side.facts[label] for label in LABELS if label in side.facts))
+
+
+def _changed_settings(comparison: DrillComparison) -> Iterator[Fact]:
+    for number, setting in enumerate(comparison.settings):
+        change = f"{setting.name}: {setting.a or _NOT_SET} to {setting.b or _NOT_SET}"
+        yield Fact("changed", change, level=Level.SCREEN if number < _SETTINGS else Level.SUMMARY)
+    if not comparison.settings:
+        yield Fact("changed", "No recorded setting differs.", level=Level.SUMMARY)
+
+
+def _facts_table(a: DrillSide, b: DrillSide) -> Table:
+    rows = [Row([name, *(side.facts.get(name, "not recorded") for side in (a, b))]) for name in a.facts | b.facts]
+    return Table(["", "A", "B"], [Row(["verdict", a.headline, b.headline]), *rows])
+
+
+def _method(comparison: DrillComparison) -> list[Text]:
+    return [Text(text, level=Level.PAGE if number else Level.SCREEN) for number, text in enumerate(comparison.method)]
+
+
+def _rows(row: ComparedFailure, *, is_short: bool) -> Iterator[Row]:
+    """Yield a row for each figure. A short screen has only ``down``, losses, and figures that are worse or better."""
+    title = "" if row.title == row.failure else row.title
+    for column, figure in row.columns.items():
+        if column in COLUMNS:
+            is_loss = column == "lost" and any(side is None or side.highest.least for side in (figure.a, figure.b))
+            matters = is_loss or column == "down" or figure.judgement in ("worse", "better")
+            cells = [
+                [row.failure, Text(title, is_aside=True, level=Level.PAGE)],
+                COLUMNS[column].title,
+                _figure(column, figure.a),
+                _figure(column, figure.b),
+                verdict_text(_judgement(figure)),
+                Text(figure.test, mark="dim", level=Level.SUMMARY),
+            ]
+            title = ""
+            yield Row(cells, level=Level.SUMMARY if is_short and not matters else Level.SCREEN)
 
 
 def _judgement(figure: ComparedFigure) -> str:
@@ -65,96 +115,7 @@ def _judgement(figure: ComparedFigure) -> str:
     return f"needs ~{figure.repeats_needed} runs" if figure.repeats_needed else "needs more runs"
 
 
-def _words(column: str, summary: Summary | None) -> tuple[str, str]:
+def _figure(column: str, summary: Summary | None) -> Words:
     if summary and column == "lost" and summary.highest.least:  # a median would hide a rare loss
-        return f"up to {figure_text(column, summary.highest)}", ""
-    return median_text(column, summary), range_text(column, summary)
-
-
-def comparison_text(comparison: DrillComparison, page: Path | None = None) -> str:
-    """Return the comparison in 80 columns, without a final line feed. ``page`` is where the page was written."""
-    text = Page()
-    add_headline(text, comparison.headline, comparison.code)
-    text.blank()
-    for name, side in (("A", comparison.a), ("B", comparison.b)):
-        add_entry(text, name, f"{side.path}: {_runs(side)}")
-        if label := label_words(side.facts):
-            add_entry(text, "", label)
-    for number, setting in enumerate(comparison.settings[:_SETTINGS]):
-        add_entry(
-            text, "" if number else "changed", f"{setting.name}: {setting.a or _NOT_SET} to {setting.b or _NOT_SET}"
-        )
-    if more := comparison.settings[_SETTINGS:]:
-        add_entry(text, "", f"and {count(len(more), 'more setting')}")
-    text.blank()
-    _add_table(text, comparison.rows)
-    for row in comparison.rows:
-        if not row.columns:
-            add_entry(text, "unknown", f"{row.failure}: {row.why}", 2)
-    for note in comparison.notes:
-        add_entry(text, "note", note)
-    add_entry(text, "test", comparison.method[0] if comparison.method else "", 5)
-    if page or comparison.page:
-        text.verbatim("page", str(page or comparison.page))
-    return text.text().rstrip("\n")
-
-
-def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
-    """Add the figures. With many failures, add only ``down``, losses, and figures that are worse or better."""
-    compared = [row for row in rows if row.columns]
-    if not compared:
-        return
-    is_short = len(compared) > _ALL_FIGURES
-    cells: list[Sequence[str]] = [("failure", "figure", "A", "range", "B", "range", "B is")]
-    for row in compared:
-        shown = [figure for figure in compared_figures(row) if not is_short or _matters(figure)]
-        for number, figure in enumerate(shown):
-            name = "" if number else printable(row.failure, _NAME)
-            cells.append((name, figure.column, *figure.a, *figure.b, figure.judgement))
-    if not any(row[3] or row[5] for row in cells[1:]):
-        cells = [(*row[:3], row[4], row[6]) for row in cells]
-    left = (0, 1, len(cells[0]) - 1)
-    for line, row in zip(aligned(cells, left), cells, strict=True):
-        text.line(line, "dim" if row is cells[0] else _STYLES.get(row[-1], ""))
-    if is_short:
-        for line in fit("The other figures are neither worse nor better; --out FILE has them all.", WIDTH, 2):
-            text.line(line, "dim")
-    text.blank()
-
-
-def _matters(figure: ComparedWords) -> bool:
-    is_loss = figure.column == "lost" and (figure.a[0], figure.b[0]) != ("0", "0")
-    return is_loss or figure.column == "down" or figure.judgement in _STYLES
-
-
-def _runs(side: DrillSide) -> str:
-    return f"{count(side.repeats, 'run')} on {side.tested}"
-
-
-def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
-    """Write the comparison as a page with all its figures.
-
-    Raises:
-        EnvironmentFailure: it cannot be written.
-    """
-    a, b = comparison.a, comparison.b
-    facts = [
-        ("drill", a.path, b.path),
-        ("runs", _runs(a), _runs(b)),
-        ("verdict", a.headline, b.headline),
-        *((name, a.facts.get(name, "not recorded"), b.facts.get(name, "not recorded")) for name in a.facts | b.facts),
-    ]
-    title, _, rest = comparison.headline.partition("; ")
-    page = render_page(
-        "drill/comparison",
-        title,
-        comparison.code,
-        subject="comparison of two drills",
-        comparison=comparison,
-        lead=upper_first(rest),
-        facts=facts,
-        settings=changed_settings(comparison),
-        rows=[(row.title or row.failure, row.why, compared_figures(row)) for row in comparison.rows],
-        heads=HEADS,
-    )
-    write_whole(path, page.encode())
+        return f"up to {figure_text(column, summary.highest)}"
+    return [median_text(column, summary), Text(range_text(column, summary), is_aside=True)]

@@ -1,14 +1,18 @@
 """The figures of a drill as text. No figure has more digits than its bounds support, and only 0 is shown as 0."""
 
 import math
+from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.figure import Figure
-from quorumquake.reports.drill.result import COLUMNS, Summary
+from quorumquake.harness.records.drill.table import Down
 
 UNKNOWN: Final = "unknown"
-NO_OUTAGE: Final = "none"
-_UNSEEN_S: Final = 1.0  # if a longer outage could have gone unseen, the table shows that bound instead of "none"
+# The states of ``Down`` that have no upper bound.
+NO_FAILOVER: Final = frozendict(
+    {"until-repair": "not back while the fault lasted", "never": "not back after the repair"}
+)
+FORCED: Final = "forced by the faults"  # the words for the state ``forced``
 
 
 def seconds(least: float, most: float | None) -> str:
@@ -27,6 +31,13 @@ def seconds(least: float, most: float | None) -> str:
     if least < 1:
         return f"< {_round_up(max(most, 0.1), _digits(most))} s"
     return f"{round(middle)} \N{PLUS-MINUS SIGN}{_round_up(max(round(middle) - least, most - round(middle)), 0)} s"
+
+
+def seconds_range(least: float, highest: Figure) -> str:
+    """Format the range of a time over repeats, such as ``10-14 s`` or, without an upper bound, ``10-60+ s``."""
+    if (most := highest.most) is None:
+        return f"{_round_down(least, 0)}-{_round_down(highest.least, 0)}+ s"
+    return f"{_round_down(least, _digits(most)) if least >= 0.1 else 0}-{_round_up(most, _digits(most))} s"
 
 
 def bounds(least: float, most: float | None) -> str:
@@ -66,38 +77,12 @@ def share(value: float) -> str:
     return f"{value * 100:.{1 if 0 < value < 0.0995 else 0}f} %"
 
 
-def figure_text(column: str, figure: Figure) -> str:
-    """Format a figure of a column of ``COLUMNS``."""
-    unit = COLUMNS[column].unit
-    if unit == "transfers":
-        return f"{figure.least:,.1f}".removesuffix(".0")  # a median can be a half
-    if unit == "share":
-        return share(figure.least)
-    return latency(figure.least) if column == "slow" else seconds(figure.least, figure.most)
-
-
-def median_text(column: str, summary: Summary | None) -> str:
-    """Format the median of a column."""
-    if summary is None:
-        return UNKNOWN
-    if set(summary.states) == {"none"} and summary.highest.upper <= _UNSEEN_S:
-        return NO_OUTAGE
-    return figure_text(column, summary.median)
-
-
-def range_text(column: str, summary: Summary | None) -> str:
-    """Format the range of a column, such as ``10-14 s`` or ``10-60+ s``; empty if it says no more than the median."""
-    if summary is None or median_text(column, summary) == NO_OUTAGE:
-        return ""
-    low, high = figure_text(column, summary.lowest), figure_text(column, summary.highest)
-    if low == high:
-        return ""
-    if COLUMNS[column].unit == "seconds" and column != "slow":
-        least, most = summary.lowest.least, summary.highest.most
-        if most is None:
-            return f"{_round_down(least, 0)}-{_round_down(summary.highest.least, 0)}+ s"
-        return f"{_round_down(least, _digits(most)) if least >= 0.1 else 0}-{_round_up(most, _digits(most))} s"
-    unit = high.lstrip("<> 0123456789.,")
-    if unit == "s" and low.endswith("ms"):
-        low = f"{summary.lowest.least:.1g}"
-    return f"{low.removesuffix(unit).replace(' ', '')}-{high.replace('< ', '<').replace('> ', '>')}"
+def forced_words(downs: Sequence[Down | None]) -> str:
+    """Say how much of an outage the faults forced, given its figure in each run; empty if they forced none."""
+    forced = [down for down in downs if down and down.state == "forced"]
+    parts = [down.forced for down in forced if down.forced]
+    if forced and len(downs) > 1:
+        return f"{'partly ' if parts else ''}{FORCED} in {len(forced)} of {len(downs)} runs"
+    if parts:
+        return f"{seconds(parts[0].least, parts[0].most)} of it {FORCED}"
+    return FORCED if forced else ""

@@ -5,8 +5,8 @@ from typing import Final
 
 from quorumquake.harness.core.text import count
 from quorumquake.harness.records.drill.table import Down, Seconds
-from quorumquake.reports.drill.figures import UNKNOWN, seconds
-from quorumquake.reports.drill.lines import FORCED, NO_FAILOVER, NOT_RUN, Line
+from quorumquake.reports.drill.figures import FORCED, NO_FAILOVER, UNKNOWN, seconds
+from quorumquake.reports.drill.lines import NOT_RUN, Line
 from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.summary import known_losses
 

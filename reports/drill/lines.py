@@ -1,20 +1,19 @@
-"""The lines of a drill's table in words, which the terminal and the pages share."""
+"""The lines of a drill's table in words, for its document, a lab's table and the live page."""
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
-from typing import Final, Literal
+from dataclasses import dataclass, field
+from typing import Final
 
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.drill.table import BASELINE, Down, Row, Service, title_among
-from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text, seconds
-from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
-from quorumquake.reports.drill.summary import rows_of, summarise_rows, summary_of
+from quorumquake.harness.records.drill.table import BASELINE, Row, Service, title_among
+from quorumquake.reports.document.model import Mark
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.figures import NO_FAILOVER, UNKNOWN, forced_words
+from quorumquake.reports.drill.result import FailureSummary, Repeat, Summary
+from quorumquake.reports.drill.summary import median_text, range_text, rows_of, summarise_rows, summary_of
 
 NOT_RUN: Final = "not run"
-# The states of ``Down`` that have no upper bound.
-NO_FAILOVER: Final = {"until-repair": "not back while the fault lasted", "never": "not back after the repair"}
-FORCED: Final = "forced by the faults"  # the words for the state ``forced``
 _NUMBER: Final = re.compile(r"\d[\d.,]*")
 
 
@@ -25,16 +24,16 @@ class Cell:
     Attributes:
         part: the money of the lost transfers, or how many of those in doubt were committed.
         spread: the range over the repeats.
-        note: what else a reader must know about this figure.
-        is_partial: some runs measured the failure, but lack this figure.
+        note: that some runs lack this figure, or that the faults forced it.
+        no_failover: that service did not return, in words.
     """
 
     text: str = ""
     part: str = ""
     spread: str = ""
     note: str = ""
-    tone: Literal["", "bad", "unknown"] = ""
-    is_partial: bool = False
+    no_failover: str = ""
+    mark: Mark = ""
 
     @property
     def with_part(self) -> str:
@@ -94,7 +93,7 @@ def measured_runs(lines: Sequence[Line]) -> str:
 def baseline_line(baselines: Sequence[Service | None]) -> Line:
     """Return the line with the median and the range of these baselines."""
     rows = [Row(BASELINE, "measured", service=baseline) for baseline in baselines]
-    cells = {column: _cell(column, summary_of(rows, column), len(rows)) for column in ("failed", "slow")}
+    cells = {name: _cell(name, summary_of(rows, name), rows) for name, column in COLUMNS.items() if column.has_baseline}
     return Line(BASELINE, "No failure (baseline)", dict.fromkeys(COLUMNS, Cell()) | cells)
 
 
@@ -103,44 +102,27 @@ def _line(failure: FailureSummary, rows: list[Row]) -> Line:
     measured = [row for row in rows if row.state == "measured"]
     cells: dict[str, Cell] = {}
     if measured:
-        cells = {column: _cell(column, failure.columns.get(column), len(measured)) for column in COLUMNS}
+        cells = {column: _cell(column, failure.columns.get(column), measured) for column in COLUMNS}
         cells["lost"] = _lost(measured)
-        cells["down"] = _with_forced(cells["down"], [row.down for row in measured])
-        cells["reads-down"] = _with_forced(cells["reads-down"], [row.reads_down for row in measured])
         if len(rows) == 1 and (doubt := rows[0].in_doubt) and doubt.count:
             committed = rows[0].committed
             cells["in-doubt"] = Cell(f"{doubt.count:,}", f"{committed.count:,}" if committed else UNKNOWN)
     return Line(failure.failure, title_among(rows), cells, state, failure.why, rows)
 
 
-def _cell(column: str, summary: Summary | None, runs: int) -> Cell:
+def _cell(column: str, summary: Summary | None, rows: Sequence[Row]) -> Cell:
     if summary is None:
-        return Cell(UNKNOWN, tone="unknown")
-    notes = [
+        return Cell(UNKNOWN, mark="unsure")
+    runs = len(rows)
+    no_failover = "; ".join(
         words if runs == 1 else f"{words} in {summary.states[state]} of {runs} runs"
         for state, words in NO_FAILOVER.items()
         if summary.states.get(state)
-    ]
-    tone = "bad" if notes else ""
-    if summary.count < runs:
-        notes.append(f"unknown in {runs - summary.count} of {runs} runs")
+    )
+    lacking = f"unknown in {runs - summary.count} of {runs} runs" if summary.count < runs else ""
+    note = "; ".join(filter(None, (lacking, forced_words([COLUMNS[column].outage(row) for row in rows]))))
     text, spread = median_text(column, summary), range_text(column, summary)
-    return Cell(text, spread=spread, note="; ".join(notes), tone=tone, is_partial=summary.count < runs)
-
-
-def _with_forced(cell: Cell, downs: Sequence[Down | None]) -> Cell:
-    return replace(cell, note="; ".join(filter(None, (cell.note, forced_words(downs)))))
-
-
-def forced_words(downs: Sequence[Down | None]) -> str:
-    """Say how much of an outage the faults forced, given its figure in each run; empty if they forced none."""
-    forced = [down for down in downs if down and down.state == "forced"]
-    parts = [down.forced for down in forced if down.forced]
-    if forced and len(downs) > 1:
-        return f"{'partly ' if parts else ''}{FORCED} in {len(forced)} of {len(downs)} runs"
-    if parts:
-        return f"{seconds(parts[0].least, parts[0].most)} of it {FORCED}"
-    return FORCED if forced else ""
+    return Cell(text, spread=spread, note=note, no_failover=no_failover, mark="bad" if no_failover else "")
 
 
 def _lost(rows: Sequence[Row]) -> Cell:
@@ -149,8 +131,8 @@ def _lost(rows: Sequence[Row]) -> Cell:
     number, money = sum(loss.count for loss in known), sum(loss.money for loss in known)
     note = f"unknown in {runs - len(known)} of {runs} runs" if 0 < len(known) < runs else ""
     if number:
-        return Cell(f"{number:,}", f"{money:,}", note=note, tone="bad", is_partial=bool(note))
-    return Cell("0") if len(known) == runs else Cell(UNKNOWN, tone="unknown")
+        return Cell(f"{number:,}", f"{money:,}", note=note, mark="bad")
+    return Cell("0") if len(known) == runs else Cell(UNKNOWN, mark="unsure")
 
 
 def _alike(texts: Iterable[str]) -> list[list[str]]:

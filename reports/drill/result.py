@@ -3,11 +3,11 @@
 import os
 import re
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.config.limits import Unit, Verdict
+from quorumquake.harness.config.limits import Verdict
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.records.drill.table import Table
@@ -25,26 +25,6 @@ def is_drill_folder(folder: Path) -> bool:
     if os.path.isfile(folder / DRILL_RESULT):  # noqa: PTH113 (Path raises an error for a very long name)
         return True
     return os.path.isdir(folder / WORKLOAD) and bool(_FOLDER_NAME.fullmatch(folder.resolve().name))  # noqa: PTH112
-
-
-class Column(NamedTuple):
-    """The heading of a column, and the unit of its figures. A share is between 0 and 1. Less is always better."""
-
-    title: str
-    unit: Unit
-
-
-# By the names that limits use, in the order of the table.
-COLUMNS: Final = {
-    "lost": Column("lost", "transfers"),
-    "in-doubt": Column("in doubt", "transfers"),
-    "down": Column("down", "seconds"),
-    "reads-down": Column("reads down", "seconds"),
-    "failed": Column("failed", "share"),
-    "slow": Column("slow (p99)", "seconds"),
-    "whole-again": Column("whole again", "seconds"),
-    "failed-after": Column("failed after", "share"),
-}
 
 
 class Summary(msgspec.Struct, frozen=True):
@@ -200,6 +180,7 @@ class DrillSide(msgspec.Struct, frozen=True):
     is_simulated: bool
     repeats: int
     facts: dict[str, str] = {}
+    page: str = ""
 
 
 class ChangedSetting(msgspec.Struct, frozen=True):

@@ -1,27 +1,18 @@
 """The table of a drill in the report of its run."""
 
-from typing import Final
-
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import Note
+from quorumquake.reports.document.page import blocks_html
+from quorumquake.reports.drill.disasters import disaster_section
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
+from quorumquake.reports.drill.lines import lines_of
 from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.summary import summarise
-from quorumquake.reports.drill.table import shown_table
-
-_TEMPLATE: Final = """
-{% import "drill/parts.html.j2" as drill %}
-<style>{% include "drill/style.css" %}</style>
-{% for remark in remarks %}<div class="note"><b>Note.</b> {{ remark }}</div>{% endfor %}
-{{ drill.table(table) }}
-{{ drill.disasters(table) }}
-<h3>What the columns mean</h3>
-{{ drill.meanings(table) }}
-{{ drill.appendix(table) }}
-"""
+from quorumquake.reports.drill.table import column_meanings, cost_table, remark_notes, row_details
 
 
 def drill_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
@@ -30,7 +21,17 @@ def drill_sections(results: Results, _folder: RunFolder | None = None) -> list[S
     if table is None:
         return []
     repeats = [Repeat(0, "", code_of(results.valid), "", "", table=table)]
-    shown = shown_table(repeats, summarise(repeats))
-    gist = f"{loss_sentence(repeats)} {outage_sentence(shown.lines)} {coverage_sentence(shown.lines)}".rstrip()
-    values = {"table": shown, "remarks": table.remarks}
-    return [Section("drill", "What each failure has cost", gist, _TEMPLATE, values, "after anomalies", is_open=True)]
+    lines = lines_of(repeats, summarise(repeats))
+    gist = f"{loss_sentence(repeats)} {outage_sentence(lines)} {coverage_sentence(lines)}".rstrip()
+    blocks = [
+        *(Note("note", remark) for remark in table.remarks),
+        cost_table(lines, 1),
+        *remark_notes(lines),
+        *row_details(lines, repeats),
+        disaster_section(lines),
+        column_meanings(),
+    ]
+    values = {"content": blocks_html(blocks)}
+    return [
+        Section("drill", "What each failure has cost", gist, "{{ content }}", values, "after anomalies", is_open=True)
+    ]

@@ -3,40 +3,25 @@
 from collections import Counter
 from collections.abc import Callable, Sequence
 from statistics import median
+from typing import Final
 
-from quorumquake.checkers.drill.after_repair import worst_stretch
 from quorumquake.harness.config.limits import Unit
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.records.drill.table import Down, Row, Transfers, title_among
-from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
+from quorumquake.harness.records.drill.table import Row, Transfers, title_among
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.figures import UNKNOWN, bounds, latency, seconds, seconds_range, share
+from quorumquake.reports.drill.result import FailureSummary, Repeat, Summary
+
+NO_OUTAGE: Final = "none"
+_UNSEEN_S: Final = 1.0  # if a longer outage could have gone unseen, the table shows that bound instead of "none"
 
 
 def figure_of(row: Row, column: str) -> Figure | None:
     """Return a figure of a row, by its key in ``COLUMNS``; None if it is unknown."""
-    if row.state != "measured":
-        return None
-    if down := down_of(row, column):
-        return Figure(down.seconds.least, down.seconds.most if down.state in ("none", "failover", "forced") else None)
-    if column == "whole-again":
-        return row.whole_again and Figure(row.whole_again.least, row.whole_again.most)
-    if column == "failed-after":
-        worst = worst_stretch(row)
-        return worst and Figure(worst.share, worst.share)
-    service = row.service
-    exact = {
-        "lost": row.lost and row.lost.count,
-        "in-doubt": row.in_doubt and row.in_doubt.count,
-        "failed": service.failed / service.due if service and service.due else None,
-        "slow": service and service.p99,
-    }.get(column)
-    return None if exact is None else Figure(exact, exact)
-
-
-def down_of(row: Row, column: str) -> Down | None:
-    """Return the outage behind ``down`` or ``reads-down``; None for other columns."""
-    return {"down": row.down, "reads-down": row.reads_down}.get(column)
+    read = COLUMNS[column].figure
+    return None if row.state != "measured" else read(row) if read else row.figures.get(column)
 
 
 def rows_of(repeats: Sequence[Repeat], failure: str) -> list[Row]:
@@ -69,12 +54,12 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
     if not figures:
         return None
 
-    def bounds(choose: Callable[[list[float]], float]) -> Figure:
+    def between(choose: Callable[[list[float]], float]) -> Figure:
         least = choose([figure.least for figure in figures])
         return Figure.between(least, choose([figure.upper for figure in figures]))
 
-    states = Counter(down.state for row in rows if row.state == "measured" and (down := down_of(row, column)))
-    return Summary(len(figures), bounds(median), bounds(min), bounds(max), dict(states.items()))
+    states = Counter(down.state for row in rows if row.state == "measured" and (down := COLUMNS[column].outage(row)))
+    return Summary(len(figures), between(median), between(min), between(max), dict(states.items()))
 
 
 def summarise(repeats: Sequence[Repeat], named: Sequence[str] = ()) -> list[FailureSummary]:
@@ -116,3 +101,44 @@ def figure_words(figure: Figure, unit: Unit) -> str:
         return f"at least {least}"
     most = amount_words(figure.most, unit)
     return most if most == least else f"{least} to {most}" if figure.least else f"at most {most}"
+
+
+def bounds_words(column: str, figure: Figure) -> str:
+    """Format a figure of a column with its bounds. A time is rounded outwards, as in the details of its row."""
+    return (
+        bounds(figure.least, figure.most) if COLUMNS[column].has_bounds else figure_words(figure, COLUMNS[column].unit)
+    )
+
+
+def figure_text(column: str, figure: Figure) -> str:
+    """Format a figure of a column of ``COLUMNS``."""
+    unit = COLUMNS[column].unit
+    if unit == "transfers":
+        return f"{figure.least:,.1f}".removesuffix(".0")  # a median can be a half
+    if unit == "share":
+        return share(figure.least)
+    return seconds(figure.least, figure.most) if COLUMNS[column].has_bounds else latency(figure.least)
+
+
+def median_text(column: str, summary: Summary | None) -> str:
+    """Format the median of a column."""
+    if summary is None:
+        return UNKNOWN
+    if set(summary.states) == {"none"} and summary.highest.upper <= _UNSEEN_S:
+        return NO_OUTAGE
+    return figure_text(column, summary.median)
+
+
+def range_text(column: str, summary: Summary | None) -> str:
+    """Format the range of a column, such as ``10-14 s`` or ``10-60+ s``; empty if it says no more than the median."""
+    if summary is None or median_text(column, summary) == NO_OUTAGE:
+        return ""
+    low, high = figure_text(column, summary.lowest), figure_text(column, summary.highest)
+    if low == high:
+        return ""
+    if COLUMNS[column].has_bounds:
+        return seconds_range(summary.lowest.least, summary.highest)
+    unit = high.lstrip("<> 0123456789.,")
+    if unit == "s" and low.endswith("ms"):
+        low = f"{summary.lowest.least:.1g}"
+    return f"{low.removesuffix(unit).replace(' ', '')}-{high.replace('< ', '<').replace('> ', '>')}"

@@ -1,88 +1,110 @@
-"""The table of a drill on a page, as the macros in ``drill/parts.html.j2`` take it."""
+"""The table of a drill or a lab as blocks of a document, with its remarks and the details of its rows."""
 
 import math
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorumquake.harness.records.drill.table import Aftermath, Row
-from quorumquake.reports.drill.detail import Detail, detail_of
-from quorumquake.reports.drill.lines import Line, lines_of, measured_runs
-from quorumquake.reports.drill.reconciliation import RECONCILIATION
-from quorumquake.reports.drill.result import FailureSummary, Repeat
+from quorumquake.harness.core.text import listed
+from quorumquake.reports.document.model import Block, Fact, Level, Note, Paragraph, Row, Section, Table, Text, Words
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.detail import detail_blocks
+from quorumquake.reports.drill.lines import NOT_RUN, Cell, Line, brief_remarks, measured_runs
+from quorumquake.reports.drill.result import LimitOutcome, Repeat
 
-# By the keys of ``COLUMNS``: the heading, the term of the field, and the meaning in plain words.
-HEADS: Final = {
-    "lost": ("Lost", "RPO", (
-        "Payments that the system had confirmed, and that a final audit did not find whole. This is the data loss"
-        " that a recovery point objective (RPO) limits."
-    )),
-    "in-doubt": ("In doubt", "", (
-        "Payments that got no answer. Some of them were carried out (committed) all the same, so an application must"
-        " look before it sends one again."
-    )),
-    "down": ("Writes down", "RTO", (
-        "The time from the start of the failure until every part of the accounts took payments again, and went on"
-        " doing so. This is the outage that a recovery time objective (RTO) limits. Other accounts may have been"
-        " served meanwhile. In a row with several faults, it is the sum of their outages."
-    )),
-    "reads-down": ("Reads down", "", "The same for reading a balance."),
-    "failed": ("Failed", "", (
-        "The share of the payments that were not confirmed, of those due during the failure and its outage."
-    )),
-    "slow": ("Slow", "p99", "Of the confirmed payments, 99 in 100 took at most this long from their planned start."),
-    "whole-again": ("Whole again", "", (
-        "The time from the repair until every copy of the data was up to date. Until then, a second failure can do"
-        " more harm."
-    )),
-    "failed-after": ("Failed after", "", (
-        "The share of the payments that were not confirmed in the worst ten seconds after the repair, while the"
-        " repaired servers caught up and took their work back."
-    )),
-}  # fmt: skip
+SIMULATION: Final = Note("simulated", "These seconds come from a simulation, and say nothing about a real TiKV.")
+_EXACTNESS: Final = (
+    'A time is exact to one unit of its last digit, unless it has \N{PLUS-MINUS SIGN}, < or >. "None" means no outage'
+    " of more than a second. The name of a row leads to its plot and its exact bounds."
+)
 
 
-@dataclass(frozen=True)
-class ShownTable:
-    """The lines of the table. For each line, ``details`` has its detail, and ``marks`` the numbers of its remarks."""
-
-    lines: list[Line]
-    details: list[Detail | None]
-    marks: list[list[int]]
-    remarks: list[str]
-    runs: int
-    heads = HEADS
-    reconciliation = RECONCILIATION
-
-    @property
-    def measured_runs(self) -> str:
-        """From how many runs the medians come, in words."""
-        return measured_runs(self.lines)
-
-    @property
-    def disasters(self) -> list[tuple[str, Aftermath]]:
-        """The title of each disaster that took place, with the aftermath of its worst run."""
-        struck = [(line.title, [row for row in line.rows if row.aftermath]) for line in self.lines]
-        worst = [(title, max(rows, key=_harm).aftermath) for title, rows in struck if rows]
-        return [(title, aftermath) for title, aftermath in worst if aftermath]
+def cost_table(lines: Sequence[Line], runs: int, limits: Sequence[LimitOutcome] = ()) -> Table:
+    """Return the table of so many runs. It marks the cells that break ``limits``."""
+    broken = {(name, limit.column) for limit in limits for name, verdict in limit.rows.items() if verdict == "broken"}
+    rows = []
+    for number, line in enumerate(lines):
+        cells = [_cell(cell, is_broken=(line.name, column) in broken) for column, cell in line.cells.items()]
+        is_repeated = (
+            number > 0 and not line.cells and (line.state, line.why) == (lines[number - 1].state, lines[number - 1].why)
+        )
+        rows.append(Row([_name(number, line), *cells], _note(line, "as above" if is_repeated else line.why)))
+    heads = [[column.title, Text(column.term, is_aside=True, level=Level.SUMMARY)] for column in COLUMNS.values()]
+    legend = [*_legend(lines, runs), *(['"!" marks a broken limit.'] if broken else [])]
+    caption = [" ".join(legend), Text(f" {_EXACTNESS}", level=Level.PAGE)]
+    return Table(["failure", *heads], rows, figures=range(1, len(heads) + 1), caption=caption)
 
 
-def _harm(row: Row) -> tuple[bool, int]:
-    return row.state != "measured", row.lost.count if row.lost else 0
+def _name(number: int, line: Line) -> Words:
+    return [
+        Text(line.name, link=f"#{_anchor(number)}" if _has_details(line) else ""),
+        "*" if line.remarks else "",
+        Text(
+            "" if line.title == line.name else line.title,
+            is_aside=True,
+            level=Level.SUMMARY if line.rows else Level.PAGE,
+        ),
+    ]
 
 
-def shown_table(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> ShownTable:
-    """Put the table into words, and draw its plots."""
-    return shown_lines(lines_of(repeats, failures), repeats)
+def _anchor(number: int) -> str:
+    return f"failure-{number}"
 
 
-def shown_lines(lines: list[Line], repeats: Sequence[Repeat], plots: float = math.inf) -> ShownTable:
-    """Return the table with these lines, and draw the plots of so many."""
-    remarks = list(dict.fromkeys(remark for line in lines for remark in line.remarks))
-    return ShownTable(
-        lines=lines,
-        details=[detail_of(number, line, repeats, has_plot=number <= plots) for number, line in enumerate(lines)],
-        marks=[sorted(remarks.index(remark) + 1 for remark in line.remarks) for line in lines],
-        remarks=remarks,
-        runs=len(repeats),
-    )
+def _has_details(line: Line) -> bool:
+    return bool(line.rows and line.cells)
+
+
+def _cell(cell: Cell, *, is_broken: bool) -> Words:
+    return [
+        Text(f"{cell.with_part}!", mark="bad") if is_broken else Text(cell.with_part, mark=cell.mark),
+        Text(cell.spread, is_aside=True),
+        Text(cell.no_failover, is_aside=True, level=Level.PAGE),
+    ]
+
+
+def _note(line: Line, why: str) -> Text:
+    """Say why a line lacks figures, in all runs or in some, and which of its outages the faults forced."""
+    titles: dict[str, list[str]] = {}
+    for column, cell in line.cells.items():
+        titles.setdefault(cell.note, []).append(COLUMNS[column].title)
+    phrases = [why if line.cells else f"{line.state}: {why}"] if line.state else []
+    phrases += [f"{listed(columns)}: {note}" for note, columns in titles.items() if note]
+    return Text("; ".join(phrases), mark="unsure" if line.state not in ("", NOT_RUN) else "dim")
+
+
+def _legend(lines: Sequence[Line], runs: int) -> Iterator[str]:
+    """Explain the signs that the table has."""
+    if runs > 1:
+        yield f"Medians of {measured_runs(lines)}, each with its range; lost is their sum."
+    for column, words in (("lost", "Lost: payments (money)."), ("in-doubt", "In doubt: payments (committed).")):
+        if any(line.cells[column].part for line in lines if line.cells):
+            yield words
+    if any(cell.no_failover for line in lines for cell in line.cells.values()):
+        yield f"{'> or +' if runs > 1 else '>'} under down: not back while the fault lasted."
+
+
+def remark_notes(lines: Sequence[Line]) -> list[Note]:
+    """Return a note for each kind of remark on the rows that have a star."""
+    return [Note("* note", remark, lines=3) for remark in brief_remarks(lines)]
+
+
+def row_details(lines: Sequence[Line], repeats: Sequence[Repeat], plots: float = math.inf) -> list[Section]:
+    """Return a fold for each measured row, to which its name in the table links. Only so many get their plot."""
+    return [
+        Section(
+            line.title,
+            list(detail_blocks(f"drill-{number}", line, repeats, has_plot=number <= plots)),
+            anchor=_anchor(number),
+            gist=line.name,
+            fold="closed",
+            level=Level.PAGE,
+        )
+        for number, line in enumerate(lines)
+        if _has_details(line)
+    ]
+
+
+def column_meanings(introduction: str = "") -> Section:
+    """Return the section that explains the columns."""
+    meanings: list[Block] = [Fact(column.title, column.meaning) for column in COLUMNS.values()]
+    return Section("What the columns mean", [Paragraph(introduction), *meanings], anchor="columns", level=Level.PAGE)

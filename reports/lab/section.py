@@ -10,33 +10,19 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.costs import Costs, costs_of
 from quorumquake.harness.records.drill.table import Table
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document import model
+from quorumquake.reports.document.model import Block, Command, Fact, Note, Paragraph
+from quorumquake.reports.document.page import blocks_html
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.result import Repeat
-from quorumquake.reports.drill.screen import SIMULATION
-from quorumquake.reports.drill.table import shown_lines
+from quorumquake.reports.drill.table import SIMULATION, column_meanings, cost_table, remark_notes, row_details
 from quorumquake.reports.lab.words import cost_lines, sentence
 from quorumquake.reports.timeline.orders import read_marks
 
 _PLOTS: Final = 20  # each takes a tenth of a second
-_TEMPLATE: Final = """
-{% import "drill/parts.html.j2" as drill %}
-{% for remark in remarks %}<div class="note"><b>Note.</b> {{ remark }}</div>{% endfor %}
-{% if table.lines %}
-<style>{% include "drill/style.css" %}</style>
-{{ drill.table(table) }}
-<p class="caption">A row lasts from its first fault until the cluster has recovered. A fault that begins before that
-joins the row.</p>
-<details><summary>What the columns mean</summary>{{ drill.meanings(table) }}</details>
-{{ drill.appendix(table) }}
-{% endif %}
-{% if marks %}<h3>Notes and rates</h3>
-<dl class="pairs">{% for when, text in marks %}<dt>{{ when }}</dt><dd>{{ text }}</dd>{% endfor %}</dl>
-{% endif %}
-{% if commands %}<h3>How to repeat it</h3>
-<p>The scenario is <code>{{ scenario }}</code>.</p>
-{% for what, command in commands %}<p class="caption">{{ what }}</p><pre>{{ command }}</pre>{% endfor %}
-{% endif %}
-"""
+_ROWS: Final = (
+    "A row lasts from its first fault until the cluster has recovered. A fault that begins before that joins the row."
+)
 
 
 def lab_sections(results: Results, folder: RunFolder) -> list[Section]:
@@ -49,28 +35,31 @@ def lab_sections(results: Results, folder: RunFolder) -> list[Section]:
     gist = f"{loss_sentence(repeats)} {outage_sentence(lines)} {coverage_sentence(lines)}".rstrip()
     if not lines:
         gist = f"Unknown. {sentence(costs.why_unknown)}" if costs.why_unknown else "The lab had no fault."
-    scenario = folder.scenario
-    values = {
-        "table": shown_lines(lines, repeats, plots=_PLOTS),
-        "remarks": _remarks(costs, results),
-        "marks": [(instant(mark.time), mark.words) for mark in read_marks(folder)],
-        "scenario": str(scenario),
-        "commands": _commands(str(scenario), costs) if scenario.is_file() else [],
-    }
-    return [Section("lab", "What each fault has cost", gist, _TEMPLATE, values, "after anomalies", is_open=True)]
+    blocks = [
+        *_remarks(costs, results),
+        cost_table(lines, 1),
+        *remark_notes(lines),
+        *row_details(lines, repeats, plots=_PLOTS),
+        *([column_meanings(_ROWS)] if lines else []),
+        model.Section("Notes and rates", [Fact(instant(mark.time), mark.words) for mark in read_marks(folder)]),
+        model.Section("How to repeat it", _commands(str(folder.scenario), costs) if folder.scenario.is_file() else []),
+    ]
+    values = {"content": blocks_html(blocks)}
+    return [Section("lab", "What each fault has cost", gist, "{{ content }}", values, "after anomalies", is_open=True)]
 
 
-def _remarks(costs: Costs, results: Results) -> list[str]:
-    found = [SIMULATION] if costs.groups and results.cluster == "sim" else []
+def _remarks(costs: Costs, results: Results) -> list[Note]:
+    notes = [SIMULATION] if costs.groups and results.cluster == "sim" else []
     in_rows = sum(group.row.lost.count for group in costs.groups if group.row.lost)
     if costs.lost and costs.lost.count > in_rows:
-        found.append(f"No row has {costs.lost.count - in_rows:,} of the {count(costs.lost.count, 'lost transfer')}.")
-    return found
+        total = count(costs.lost.count, "lost transfer")
+        notes.append(Note("note", f"No row has {costs.lost.count - in_rows:,} of the {total}."))
+    return notes
 
 
-def _commands(scenario: str, costs: Costs) -> list[tuple[str, str]]:
-    commands = [("As a run:", command_text("run", "--scenario", scenario))]
+def _commands(scenario: str, costs: Costs) -> list[Block]:
+    blocks: list[Block] = [Command("as a run", command_text("run", "--scenario", scenario))]
     if costs.groups:
-        how = "As one row of a drill, with all faults and at the first rate:"
-        commands.append((how, command_text("drill", "--scenario", scenario)))
-    return commands
+        blocks.append(Command("as a drill", command_text("drill", "--scenario", scenario)))
+        blocks.append(Paragraph("The drill has all faults in one row, and the first rate.", is_caption=True))
+    return blocks

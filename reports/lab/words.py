@@ -10,9 +10,9 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.costs import GroupCost
 from quorumquake.harness.records.live import Cost
-from quorumquake.reports.drill.figures import UNKNOWN
-from quorumquake.reports.drill.lines import FORCED, Line, baseline_line, line_of
-from quorumquake.reports.drill.table import HEADS
+from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.figures import FORCED, UNKNOWN
+from quorumquake.reports.drill.lines import Line, baseline_line, line_of
 from quorumquake.reports.words.faults import fault_names
 
 AT_THE_END: Final = "at the end"
@@ -34,13 +34,17 @@ def live_cost(cost: GroupCost, *, is_final: bool) -> Cost:
     """Return the cost of a group in a running lab. Only the audit finds the lost and the committed payments."""
     row, start = cost.row, cost.start_ns / SECOND
     if not is_final and cost.baseline and cost.end_ns < cost.start_ns + _TOO_EARLY_NS:
-        return Cost(cost.faults, row.title, start, [(head[0], NOT_YET) for head in HEADS.values()])
+        return Cost(
+            cost.faults, row.title, start, [(upper_first(column.title), NOT_YET) for column in COLUMNS.values()]
+        )
     if row.state != "measured":
         return Cost(cost.faults, row.title, start, is_final=is_final, why_unknown=sentence(row.why))
     figures = []
     for column, cell in line_of(row).cells.items():
         text = AT_THE_END if column == "lost" else NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
-        figures.append((HEADS[column][0], f"{text}, {cell.note}" if cell.note.endswith(FORCED) else text))
+        figures.append(
+            (upper_first(COLUMNS[column].title), f"{text}, {cell.note}" if cell.note.endswith(FORCED) else text)
+        )
     return Cost(cost.faults, row.title, start, figures, is_final)
 
 

@@ -168,6 +168,7 @@ class Row(msgspec.Struct, frozen=True):
         digest: equal for rows with equal steps; empty if they are those of our own row with this name.
         is_harness_limit: whether the harness itself began payments late, or had no CPU left.
         in_force: when any of its faults was in force, from the start of the first; empty in older drills.
+        figures: those of further columns, by their names in ``reports/drill/columns.py``.
     """
 
     failure: str
@@ -191,6 +192,7 @@ class Row(msgspec.Struct, frozen=True):
     digest: str = ""
     is_harness_limit: bool = False
     in_force: list[tuple[float, float]] = []
+    figures: dict[str, Figure] = {}
 
 
 class Table(msgspec.Struct, frozen=True):

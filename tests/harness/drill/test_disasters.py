@@ -1,5 +1,6 @@
 """The options of disasters, the runs that a drill makes of them, and the rounds that a search draws."""
 
+import re
 import tomllib
 from pathlib import Path
 
@@ -20,10 +21,9 @@ from quorumquake.harness.records.drill.table import Aftermath, Transfers
 from quorumquake.harness.run.clusters import needs_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
-from quorumquake.reports.drill.detail import detail_of
-from quorumquake.reports.drill.lines import lines_of
 from quorumquake.reports.drill.summary import summarise
 from tests.harness.drill.cases import repeat, row
+from tests.reports.drill.made import render_drill, result
 from tests.support.rounds import draw_of, plan_round
 
 TWO_SITES = (Path(__file__).parents[3] / "examples/two-sites.yaml").read_text()
@@ -157,7 +157,7 @@ def test_each_row_links_to_the_timeline_of_its_own_run(worst):
     codes = {"usual": ExitCode.VALID, "disaster": ExitCode.VALID, worst: ExitCode.ANOMALY}
     runs = [replace(repeat(own, code=codes[folder]), folder=folder) for folder, own in rows.items()]
     repeats = [joined(runs, [("store-dies",), ("majority-lost",)])]
-    links = [detail_of(1, line, repeats).timeline for line in lines_of(repeats, summarise(repeats))[1:]]
+    links = re.findall(r'href="([^"]*#row=[^"]*)"', render_drill(result([], repeats=repeats, rows=summarise(repeats))))
     assert links == ["./usual/report.html#row=store-dies", "./disaster/report.html#row=majority-lost"]
 
 

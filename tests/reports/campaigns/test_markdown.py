@@ -14,9 +14,9 @@ from quorumquake.harness.gate.limits import GateLimit, judge_limit, limited
 from quorumquake.harness.records.drill.table import Down, Seconds
 from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.terminal.markdown import bullets, markdown_text
 from tests.harness.drill.cases import SKIPPED, drill, repeat, row
+from tests.reports.drill.made import drill_screen
 from tests.reports.test_text_stays_text import CONTROL, MARKUP, cells_of
 
 JOINER = "\N{WORD JOINER}"
@@ -31,10 +31,10 @@ def shown(outcomes):
 def test_the_summary_of_a_drill_has_its_table_and_its_limits_and_says_that_it_was_simulated():
     result = drill(repeat(row(), SKIPPED), repeat(row(down=(12, 12.5)), SKIPPED), limits=["down < 30s"])
     cells = shown({"drill": as_outcome(result)})
-    first = cells.index("A store dies (store-dies)")
+    first = cells.index("store-dies (A store dies)")
     assert cells[first + 1 : first + 4] == ["0", "3", "11 s (10-13 s)"]
-    assert cells[cells.index("down < 30s") :][:3] == ["down < 30s", "holds", "17.5 s to spare"]
-    assert "disk-full: not run: it needs disks" in cells
+    assert any("down < 30s holds, 17.5 s to spare" in cell for cell in cells)
+    assert "disk-full (A store's disk is full): not run: it needs disks" in cells
     assert any("simulation" in cell for cell in cells)
     assert not any("simulation" in cell for cell in shown({"drill": as_outcome(replace(result, is_simulated=False))}))
     assert "17.5 s to spare" in drill_screen(result)
@@ -44,7 +44,7 @@ def test_the_summary_of_two_sides_has_each_judgement():
     a, b = (drill(*[repeat(row(down=(down, down + 0.5)))] * 6) for down in (20, 10))
     comparison = comparison_of(a, b, ("a", "b"))
     cells = shown({"B against A": RunOutcome(comparison.code, "", comparison.headline, "", comparison=comparison)})
-    assert cells[cells.index("Writes down") :][:4] == ["Writes down", "20 s", "10 s", "better"]
+    assert cells[cells.index("writes down") :][:4] == ["writes down", "20 s", "10 s", "better"]
 
 
 @pytest.mark.parametrize(

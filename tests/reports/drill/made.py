@@ -5,10 +5,21 @@ from typing import Any
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.records.drill.table import Down, Row, Second, Seconds, Service, Step, Table, Transfers
+from quorumquake.reports.document.page import page_of
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.drill.result import DrillResult, Repeat
 from quorumquake.reports.drill.summary import summarise
+from quorumquake.reports.drill.views import drill_document
 
 NO_OUTAGE = Down("none", Seconds(0, 0.4))
+
+
+def drill_screen(drill: DrillResult) -> str:
+    return screen_text(drill_document(drill))
+
+
+def render_drill(drill: DrillResult) -> str:
+    return page_of(drill_document(drill))
 
 
 def failover(seconds: float, width: float = 0.4) -> Down:

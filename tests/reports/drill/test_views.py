@@ -1,6 +1,8 @@
 """What people see of a drill: no figure says more than the record, and an unknown one never looks like zero."""
 
 import re
+import sys
+from pathlib import Path
 from unittest.mock import Mock
 
 import msgspec
@@ -9,29 +11,33 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.failures import default_rows
+from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.parts import joined
 from quorumquake.harness.drill.result import with_repeats
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Aftermath, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
-from quorumquake.reports.drill.detail import detail_of
+from quorumquake.reports.document.junit import junit_of
+from quorumquake.reports.document.markdown import markdown_of
+from quorumquake.reports.document.page import page_of
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.drill.columns import COLUMNS, Column
+from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share
-from quorumquake.reports.drill.lines import line_of
-from quorumquake.reports.drill.page import render_drill
 from quorumquake.reports.drill.plot import row_plot
 from quorumquake.reports.drill.result import LimitOutcome
-from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.drill.section import drill_sections
+from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.figures import plots
 from quorumquake.reports.run.html import render_report
 from tests.harness.drill.cases import repeat
-from tests.reports.drill.made import every_state, failover, result, row, table
+from tests.reports.drill.made import drill_screen, every_state, failover, render_drill, result, row, table
 from tests.support.properties import examples
 
 HOSTILE = '"><img src=x onerror=alert(1)>\x1b[2J\n'
@@ -46,6 +52,10 @@ def cells(screen: str, name: str, below: int = 0) -> list[str]:
     at = next(number for number, line in enumerate(lines) if line.startswith(name))
     at += lines[at].rstrip("*") == name.rstrip("*")  # in a wide table, the name has a line of its own
     return re.split(r"\s{2,}", lines[at + below])[1:]
+
+
+def lead(page: str) -> str:
+    return re.findall(r'<p class="explanation">(.*?)</p>', page)[0]
 
 
 def heading(page: str) -> str:
@@ -119,8 +129,8 @@ def test_repeats_have_a_median_and_a_range_but_no_median_hides_a_loss_or_a_missi
     stuck = row(down=Down("until-repair", Seconds(60, 61)), lost=Transfers(2, 70), whole_again=None)
     drill = result([table(row(down=failover(10))), table(stuck), table(row(down=failover(12)))])
     screen, page = drill_screen(drill), render_drill(drill)
-    assert re.search(r"store-dies +2 \(70\) +0 +12 s .*\n +10-60\+ s .*\n.*unknown.*whole again", screen)
-    assert "2 acknowledged payments, worth 70" in heading(page)
+    assert re.search(r"store-dies +2 \(70\) +0 +12 s .*\n +10-60\+ s.*\n.*whole again: unknown", screen)
+    assert "2 acknowledged payments, worth 70" in lead(page)
     assert "while the fault lasted in 1 of 3 runs" in page
     assert "longest outage, seed 2" in page
 
@@ -131,13 +141,13 @@ def test_remarks_that_differ_only_in_their_numbers_are_shown_once():
     assert drill_screen(drill).count("Busy for") == 1
     assert re.findall(r"<li>(Busy.*?)</li>", render_drill(drill)) == [
         "Busy for 90% of the time. (From one run; 8 of 8 had this.)"
-    ]
+    ] * len(ROWS)
 
 
 @pytest.mark.parametrize("second", [None, table(row(lost=None), lost=None)], ids=["no table", "no audit"])
 def test_one_run_without_an_audit_makes_the_loss_unknown(second):
     drill = result([table(row()), second])
-    assert "unknown whether money was lost" in heading(render_drill(drill))
+    assert "unknown whether money was lost" in lead(render_drill(drill))
     assert re.search(r"store-dies +unknown|not measured in 1 of 2", drill_screen(drill))
 
 
@@ -148,15 +158,14 @@ def test_a_row_that_was_not_measured_shows_none_of_its_figures():
 
 
 def test_a_permitted_loss_gets_no_green_tick():
-    assert 'class="lead loss"' in render_drill(result([table(row(lost=Transfers(2, 70)))]))
+    assert 'class="opening loss"' in render_drill(result([table(row(lost=Transfers(2, 70)))]))
 
 
 def test_the_page_begins_with_the_result():
     sound = [table(row(down=failover(11)), row("disk-hangs", failover(32)))]
     page = render_drill(result(sound, headline="Valid, if clocks agree"))
-    assert heading(page) == "No acknowledged payment was lost."
-    assert re.search(r'class="lead">[^<]*32 s[^<]*disk hangs', page)
-    assert "Valid, if clocks agree" in page
+    assert heading(page) == "Valid, if clocks agree"
+    assert re.match(r"No acknowledged payment was lost.*32 s.*disk hangs", lead(page))
     assert heading(render_drill(result(sound, ExitCode.ANOMALY, headline="A stale read"))) == "A stale read"
 
 
@@ -172,25 +181,26 @@ def test_the_report_of_a_run_has_the_table_only_if_it_was_a_drill():
     page = render_report(
         results, History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), sections=drill_sections(results)
     )
-    assert all(words in page for words in ("worth 1,234", "&gt; 61 s", "the cluster has no zones"))
+    assert all(words in page for words in ("3 (1,234)", "&gt; 61 s", "the cluster has no zones"))
     assert drill_sections(Results()) == []
 
 
-def test_a_comparison_shows_both_sides_and_the_judgement(tmp_path):
+def test_a_comparison_shows_both_sides_and_the_judgement():
     def side(down: float, tick: str):
         runs = [table(row(down=failover(down + number / 2))) for number in range(8)]
         return result(runs, settings={"--tick-ms": tick})
 
     comparison = comparison_of(side(6, "500"), side(14, "1000"), ("a", "b"))
-    text = comparison_text(comparison)
+    text = screen_text(comparison_document(comparison))
     assert max(map(len, text.splitlines())) <= 80
-    assert re.search(r" down +8 s +6.0-9.9 s +16 s +14-18 s +worse", text)
+    assert re.search(r"writes down +8 s +16 s +worse\n +6.0-9.9 s +14-18 s", text)
     assert "--tick-ms: 500 to 1000" in text
-    write_comparison_page(comparison, tmp_path / "page.html")
-    assert re.search(r'"A">8 s .*"B">16 s .*worse', (tmp_path / "page.html").read_text())
+    assert re.search(
+        r'"A" class="number">8 s .*"B" class="number">16 s .*worse', page_of(comparison_document(comparison))
+    )
 
 
-def test_no_text_of_a_record_becomes_markup_or_a_command(tmp_path):
+def test_no_text_of_a_record_becomes_markup_or_a_command():
     measured = row(nodes=[HOSTILE], remarks=[HOSTILE], steps=[Step(HOSTILE, Seconds(1, 2), HOSTILE)])
     rows = table(measured, Row("pd-dies", "unknown", HOSTILE), remarks=[HOSTILE])
     texts = dict.fromkeys(("headline", "tested", "page"), HOSTILE) | {"notes": [HOSTILE]}
@@ -200,11 +210,10 @@ def test_no_text_of_a_record_becomes_markup_or_a_command(tmp_path):
     runs = [msgspec.structs.replace(repeat, folder="javascript:x", verdict=HOSTILE) for repeat in drill.repeats]
     drill = msgspec.structs.replace(drill, repeats=runs)
     comparison = comparison_of(drill, result([rows]), (HOSTILE, HOSTILE))
-    write_comparison_page(comparison, tmp_path / "page.html")
-    for page in (render_drill(drill), (tmp_path / "page.html").read_text()):
+    for page in (render_drill(drill), page_of(comparison_document(comparison))):
         assert "&lt;img" in page
         assert not re.search(r'<img|\x1b|href="javascript', page)
-    assert "\x1b" not in drill_screen(drill) + comparison_text(comparison)
+    assert "\x1b" not in drill_screen(drill) + screen_text(comparison_document(comparison))
 
 
 def test_an_outage_that_outlasts_a_short_fault_is_not_said_to_end_with_the_repair():
@@ -215,7 +224,7 @@ def test_an_outage_that_outlasts_a_short_fault_is_not_said_to_end_with_the_repai
 def test_the_medians_count_only_the_runs_that_measured_a_row():
     drill = result([table(row())] * 6 + [None] * 2)
     assert "Medians of 6 runs" in drill_screen(drill)
-    assert "median of 6 runs" in render_drill(drill)
+    assert "Medians of 6 runs" in render_drill(drill)
 
 
 def test_the_page_of_a_disaster_says_what_happened():
@@ -232,8 +241,7 @@ def test_the_page_of_a_disaster_says_what_happened():
 def test_the_lead_has_the_figure_of_the_table_and_only_a_part_of_it_is_forced():
     down = Down("forced", Seconds(38, 38.4), longest=Seconds(21, 21.2), forced=Seconds(17, 17.2))
     drill = result([table(row(down=down))])
-    lead = render_drill(drill).partition('<p class="lead">')[2].partition("</p>")[0]
-    assert re.findall(r"(\d+)(?:\.\d)? s", lead) == ["38", "21", "17"]
+    assert re.findall(r"(\d+)(?:\.\d)? s", lead(render_drill(drill))) == ["38", "21", "17"]
     for text in (render_drill(drill), " ".join(drill_screen(drill).split())):
         assert re.search(r"17\S* s of it forced", text)
 
@@ -261,5 +269,50 @@ def test_a_plot_shades_only_the_times_of_the_faults(monkeypatch, changes, bands)
 def test_a_usual_row_does_not_link_to_the_run_of_a_disaster():
     rows = {"disaster": row("majority-lost", aftermath=Aftermath("")), "usual": row()}
     runs = [msgspec.structs.replace(repeat(own), folder=folder) for folder, own in rows.items()]
-    seed = joined(runs, [("majority-lost",), ("store-dies",)])
-    assert detail_of(1, line_of(rows["usual"]), [seed], has_plot=False).timeline.startswith("./usual/")
+    drill = with_repeats(result([]), [joined(runs, [("majority-lost",), ("store-dies",)])], [])
+    assert 'href="./usual/report.html#row=store-dies"' in render_drill(drill)
+
+
+def test_a_broken_limit_marks_its_cell_in_a_row_with_the_name_that_it_uses():
+    slow, quick = (f"a-long-name-of-a-scenario-{end}" for end in ("slow", "quick"))
+    planned = result([table(row(slow, failover(11), title="Two kills"), row(quick, failover(3)))])
+    drill = with_repeats(planned, planned.repeats, [DrillLimit.read("down < 5s")])
+    screen = drill_screen(drill)
+    assert (cells(screen, slow)[2:4], cells(screen, quick)[2]) == (["11 s!", "11 s"], "3 s")
+    assert re.search(rf">{slow}</a>.*Two kills.*is-bad[^<]*11 s!", render_drill(drill))
+    assert markdown_of(drill_document(drill)).count("s!") == 1
+
+
+def test_a_limit_and_the_details_give_the_same_bounds():
+    planned = result([table(row(down=Down("failover", Seconds(38.76, 39.24))))])
+    drill = with_repeats(planned, planned.repeats, [DrillLimit.read("down < 5s")])
+    assert set(re.findall(r"38\.\d(?: s)? to 39\.\d s", render_drill(drill))) == {"38.7 to 39.3 s"}
+
+
+def test_a_limit_says_that_its_loss_is_that_of_one_repeat():
+    planned = result([table(row(lost=Transfers(55, 70)))] * 2)
+    drill = with_repeats(planned, planned.repeats, [DrillLimit.read("store-dies: lost <= 0")])
+    assert cells(drill_screen(drill), "store-dies ")[0] == "110 (140)!"
+    assert re.search("worst of 2 repeats.* 55 ", drill.limits[0].why)
+
+
+def test_a_comparison_links_both_drills_and_names_a_loss_before_its_anomalies(tmp_path):
+    a, b = (result([table(row(lost=Transfers(lost, 9)))], page=str(tmp_path / f"{lost}.html")) for lost in (0, 3))
+    failed = msgspec.structs.replace(b.repeats[0], code=ExitCode.ANOMALY, anomalies=["lost-transfer"])
+    for drill in (a, b):
+        Path(drill.page).touch()
+    comparison = comparison_of(a, msgspec.structs.replace(b, repeats=[failed]), ("a", "b"))
+    page = page_of(comparison_document(comparison, page=tmp_path / "both" / "page.html"))
+    assert re.findall(r'href="([^"#]*)"', page) == ["./../0.html", "./../3.html"]
+    assert re.search("3 transfers lost.*lost-transfer", heading(page))
+
+
+def test_a_new_column_needs_only_its_entry_and_its_figure(monkeypatch):
+    elections = Column(title="elections", unit="seconds", meaning="Votes.", in_limit="took {}", least_difference=1)
+    for name, module in list(sys.modules.items()):
+        if name.startswith("quorumquake.") and vars(module).get("COLUMNS") is COLUMNS:
+            monkeypatch.setattr(module, "COLUMNS", COLUMNS | {"elections": elections})
+    a, b = (result([table(row(figures={"elections": Figure(took, took)}))] * 8) for took in (2, 77))
+    for write in (screen_text, markdown_of, page_of, lambda document: junit_of(document).decode()):
+        assert re.search(r"(?is)elections.*77\ss", write(drill_document(b)))
+    assert comparison_of(a, b, ("a", "b")).rows[0].columns["elections"].judgement == "worse"

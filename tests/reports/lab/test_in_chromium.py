@@ -22,7 +22,7 @@ def test_the_report_has_the_costs_the_notes_and_the_commands(tmp_path):
         section = page.locator("details:has(> #lab)")
         for text in (NOTE, "Rate: 5/s", "Kill of kv", f"drill --scenario {folder.scenario}"):
             assert text in section.inner_text()
-        section.locator(".drill summary").click()
+        section.locator(".cells a").click()
         assert section.locator("svg.figure:visible").count() == 1
         page.set_viewport_size({"width": 360, "height": 740})
         settle(page)
