@@ -4,5 +4,5 @@ Start at ``feature.py``, then read ``coordinator.py``. It drives the log backup 
 restores (``restores.py``) and the ingests (``ingests.py``). This package only records; ``checkers.backups`` judges.
 
 The clients record their commits through ``harness/commit_record/``. So other features must write below the workload's
-prefix only through ``wrapped_store``, and ask ``Run.limit_safe_point`` before they collect garbage.
+prefix only through ``wrapped_store``, and ask each ``LimitsSafePoint`` before they collect garbage.
 """

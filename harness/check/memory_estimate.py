@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
-lazy from quorumquake.harness.feature import Features
 
 REPORT: Final = 140 * MB  # pandas, matplotlib and the timeline, whose size has a limit
 SMALL: Final = 1 << 20  # bytes of a history that is not worth an estimate
@@ -175,14 +175,13 @@ def needs(need: float, room: Room | None) -> str:
 # The memory of a run that is not over.
 
 
-def forecast(features: Features) -> str:
+def forecast(spec: RunSpec) -> str:
     """Return a sentence on the memory of a run that has not begun; empty if it is unknown or not notable.
 
     The memory of a run with epochs does not grow.
     """
-    spec = features.spec
     rate = _mean_rate(spec) * (1.5 if spec.payments else 1)  # with a read for two payments
-    if not rate or spec.operations is not None or not features.settings.why_no_epochs or os.environ.get(OFF):
+    if not rate or spec.operations is not None or not why_no_epochs(spec) or os.environ.get(OFF):
         return ""
     profile = profile_of(spec.workload)
 

@@ -14,6 +14,7 @@ from quorumquake.checkers.outages.writes import Layout
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_details, writes_by_region
+from quorumquake.checkers.shipped.runs import acceptable_anomalies
 from quorumquake.harness.check.verdicts import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
@@ -22,6 +23,7 @@ from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Features
+from quorumquake.harness.feature.services import counts_modes, optional_modes
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -73,7 +75,7 @@ class Check:
             self._deadline if is_whole else time.process_time() + self._seconds,
             client=self.spec.client,
             client_anomalies=self.spec.client_anomalies,
-            known=self.features.settings.explained,
+            known=acceptable_names(self.spec),
             unverified_faults_excuse=self._faults.named is not None,
         )
 
@@ -89,21 +91,20 @@ class Check:
     def coverage(self, minimums: Mapping[str, int]) -> Coverage:
         """Return the checker that verifies that the run had enough operations, and the requested faults and modes."""
         spec = self.spec
-        settings = self.features.settings
         for name in self._faults.nemesis:
             if name not in NEMESES:
                 raise unknown_name("nemesis", name, NEMESES)
-        are_ordered = settings.has_ordered_faults
+        are_ordered = spec.has_ordered_faults
         faults = {name: NEMESES[name].kinds for name in (*(NEMESES if are_ordered else ()), *self._faults.nemesis)}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
-            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.named)
+            return Coverage(main=0, faults=faults, counts_modes=counts_modes(self.features), named=self._faults.named)
         return Coverage(
             **minimums,
             faults=faults,
             modes=required_modes(self.features, self.workload),
             limit_ns=spec.time_limit_ns,
             overlap=system_of(spec).overlapping if spec.needs_overlap else "",
-            counts_modes=settings.counts_modes,
+            counts_modes=counts_modes(self.features),
             optional=self._faults.added,
             named=() if are_ordered else self._faults.named,
             only_tried=are_ordered,
@@ -203,9 +204,15 @@ class Check:
         return with_incidents(results, history, kind.name if kind else "", folder and read_description(folder))
 
 
+def acceptable_names(spec: RunSpec) -> frozenset[str]:
+    """Return the names of the anomalies that ``--known`` or ``--only-new`` may accept."""
+    listed_by_user = frozenset(entry.anomaly for entry in spec.accepted)
+    return listed_by_user | acceptable_anomalies() if spec.only_new else listed_by_user
+
+
 def required_modes(features: Features, workload: Workload) -> tuple[str, ...]:
     """Return the names of the commit and read modes, such as follower reads, that a run must use to be valid."""
-    asked = (mode for mode in Modes.of(features.spec).unusual() if mode not in features.settings.optional_modes)
+    asked = (mode for mode in Modes.of(features.spec).unusual() if mode not in optional_modes(features))
     return (*traits_of(workload).own_modes, *asked)
 
 

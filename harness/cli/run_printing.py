@@ -16,7 +16,6 @@ from quorumquake.harness.run.plan import Plan, unused_modes, used_client
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
-from quorumquake.harness.run.stored import features_of
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.first_screen import some_of
 from quorumquake.reports.terminal.progress import LiveLine
@@ -56,7 +55,7 @@ def announce_load(spec: RunSpec) -> None:
 
 def forecast_memory(spec: RunSpec) -> None:
     """Print a warning if the check of the run will need much memory."""
-    if sentence := forecast(features_of(spec)):
+    if sentence := forecast(spec):
         say(sentence)
 
 

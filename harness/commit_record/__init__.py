@@ -2,5 +2,5 @@
 
 Start reading at ``feature.py``. Both checkers judge against one ledger, ``checkers/commits.py``, which must have every
 commit. So other features write below the workload's prefix only through ``wrapped_store``, and ask
-``Run.limit_safe_point`` before they collect garbage.
+each ``LimitsSafePoint`` before they collect garbage.
 """

@@ -7,13 +7,13 @@ from typing import Any, ClassVar, Final, cast
 from quorumquake.cluster.api import Store
 from quorumquake.harness.commit_record.record import CommitRecord
 from quorumquake.harness.commit_record.store import RecordedStore, Recording
-from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
 from quorumquake.harness.core.interfaces import Context, Generator, Workload
 from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import MILLISECOND
-from quorumquake.harness.feature import Phase, Settings
+from quorumquake.harness.feature import Phase, Stage
+from quorumquake.harness.feature.rare_hooks import LimitsSafePoint, SavesEvidence
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
@@ -23,19 +23,18 @@ _POLL_NS: Final = 100 * MILLISECOND
 ClientContext = tuple[str, str, int, int]  # the file, the prefix, and the timestamps of a ``Recording``
 
 
-class RecordsCommits(RecordedCheck):
+class RecordsCommits(RecordedCheck, LimitsSafePoint):
     """Wraps each client's store, and limits garbage collection as ``recording`` says.
 
     Attributes:
         record_class: writes the entries.
     """
 
+    stage = Stage.STORED_DATA  # so its last reads follow ``settle``, which resolves locks
+    after = (SavesEvidence,)  # which may lower the safe point before this feature records it
     record_class: ClassVar[type[CommitRecord]] = CommitRecord
-
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        self._writer: Writer[Any] | None = None
-        self._path = ""
+    _writer: Writer[Any] | None = None
+    _path = ""
 
     def recording(self) -> Recording | None:
         """Return how an operation that begins now must record; None if it need not, and in a client process."""

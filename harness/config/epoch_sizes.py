@@ -20,13 +20,12 @@ class Sizes(NamedTuple):
 
 
 def why_no_epochs(spec: RunSpec) -> str:
-    """Return why the workload or scenario prevents splitting the run into separately checked parts; else empty.
-
-    An optional feature of the run may still prevent it.
-    """
+    """Return why the run cannot be split into separately checked parts, however long it is; empty if it can."""
     if spec.workload not in WORKLOADS:
         return f"it is for the workloads {', '.join(WORKLOADS)}"
-    return "" if spec.operations is None else "the scenario has chosen the operations"
+    if spec.operations is not None:
+        return "the scenario has chosen the operations"
+    return "the steps of an upgrade are measured on one history" if len(spec.releases) > 1 else ""
 
 
 def sizes_of(spec: RunSpec, weight: int) -> Sizes:

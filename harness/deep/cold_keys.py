@@ -33,7 +33,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.deep.lone_key import get_at_safe_ts, put_in_one_phase, splitting_off
 from quorumquake.harness.deep.safe_point import LEAST_REACH_MS, Interleaved
-from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Stage
+from quorumquake.harness.feature.services import KeepsColdKeys, RaisesSafePoint
 from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.registry import RAFT
 from quorumquake.workloads.parts.registry import traits_of
@@ -232,8 +233,11 @@ class Steps(Interleaved):
         return max(pause_ns - lone_ns, 0)
 
 
-class ColdKeys(Feature):
+class ColdKeys(Feature, KeepsColdKeys):
     """Adds the steps on cold keys and their checker. They use their own client, which client faults do not hit."""
+
+    stage = Stage.OPERATIONS
+    after = (RaisesSafePoint,)
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -256,8 +260,8 @@ class ColdKeys(Feature):
             self._store = ColdStore(stores.open())
             if self._has_lone_key:
                 await stack.enter_async_context(splitting_off(self._store.lone_key, self.run.cluster.faults))
-                self.settings.lone_key = self._store.lone_key
-            self.settings.cold_keys = {**dict(enumerate(self._store.keys)), LONE_KEY: self._store.lone_key}
+                self.lone_key = self._store.lone_key
+            self.cold_keys = {**dict(enumerate(self._store.keys)), LONE_KEY: self._store.lone_key}
             yield
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:

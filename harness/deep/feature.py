@@ -21,7 +21,9 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
-from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, Features, NemesisOps, Phase, Stage
+from quorumquake.harness.feature.rare_hooks import AddsWorkloads, LimitsSafePoint, OpensRecorder
+from quorumquake.harness.feature.services import NeedsSettling, RaisesSafePoint, TriesModes, TunesElections
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.harness.history.history import History
@@ -48,22 +50,24 @@ _ELECTION_MARGIN_MS: Final = 4_000
 _USUAL: Final = ElectionTimes(region_ms=25_000, pd_ms=10_000)
 
 
-class Deep(Feature):
+class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, AddsWorkloads):
     """Collects garbage during the run, and keeps the clients above the safe point. The cluster sets its own buffers."""
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
+    stage = Stage.OPERATIONS
+    after = (OpensRecorder,)  # the safe point must follow the operations of all epochs
+
+    def __init__(self, features: Features) -> None:
+        super().__init__(features)
+        spec = self.spec
         self._keeps_settings = not spec.simulated and spec.docker is None  # its servers were started before the run
         tick_ms = (spec.docker.tick_ms if spec.docker else None) or QUICK_TICK_MS
         by_tick = _USUAL._replace(region_ms=_ELECTION_TICKS * tick_ms + _ELECTION_MARGIN_MS)
-        settings.elections = _USUAL if self._keeps_settings else by_tick
-        settings.has_quick_elections = not self._keeps_settings and tick_ms == QUICK_TICK_MS
-        settings.settles = True
-        settings.collects_garbage = settings.counts_modes = not spec.uses_raw
-        if spec.library and not spec.library.allows_garbage_collection:
-            settings.collects_garbage = False
+        self.election_times = _USUAL if self._keeps_settings else by_tick
+        self.has_quick_elections = not self._keeps_settings and tick_ms == QUICK_TICK_MS
+        self.collects_garbage = not spec.uses_raw and (spec.library is None or spec.library.allows_garbage_collection)
+        self.counts_modes = not spec.uses_raw
         modes = Modes.of(spec)
-        settings.optional_modes = (  # here, ``mixed`` means those that the cluster has
+        self.optional_modes = (  # here, ``mixed`` means those that the cluster has
             *(modes.commit if spec.commit == MIXED else ()),
             *(modes.read_from if spec.read_from == MIXED else ()),
         )
@@ -136,7 +140,10 @@ class Deep(Feature):
         if self.run.nemesis and self.run.nemesis.is_in_outage:  # the scan for locks would wake every region
             op = op.replace(value={"id": op.value["id"]})
         if "safe_point" in op.value:
-            op = op.replace(value={**op.value, "safe_point": self.run.limit_safe_point(op.value["safe_point"])})
+            safe_point = op.value["safe_point"]
+            for feature in self.run.joined(LimitsSafePoint):
+                safe_point = feature.limit_safe_point(safe_point)
+            op = op.replace(value={**op.value, "safe_point": safe_point})
         return await collect(self._collector, op)
 
     @contextlib.asynccontextmanager
@@ -152,7 +159,7 @@ class Deep(Feature):
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "main":
-            collects = self.settings.collects_garbage and COLLECT_GARBAGE not in traits_of(self.run.workload).needs
+            collects = self.collects_garbage and COLLECT_GARBAGE not in traits_of(self.run.workload).needs
             return WithCollection(generator, self._safe_point, collects=collects)
         return observed(generator, self._follow) if phase == "all" else generator
 

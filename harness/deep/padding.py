@@ -19,12 +19,13 @@ from quorumquake.cluster.api.errors import DamagedValue
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.cluster.api.raw import RAW_SCAN_LIMIT, RawAnswer, RawPair, is_raw
 from quorumquake.cluster.api.store import ReplicaRead
+from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.op import READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
-from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.feature import CheckCase, Feature, Stage
 from quorumquake.harness.history.history import History
 from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import traits_of
@@ -155,6 +156,9 @@ class PaddedTxn(PaddedReads):
 
 class LongValues(Feature):
     """Pads all values of the workload to the size of ``--value-size``."""
+
+    stage = Stage.STORED_DATA
+    after = (RecordsCommits,)  # they record the bytes that the stores get
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:

@@ -23,7 +23,8 @@ from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
-from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Stage, WatchesCluster
+from quorumquake.harness.feature.services import ChoosesWatchedKeys, TimesLoad, TunesElections
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
 from quorumquake.harness.records.drill.entries import DRILL, Entry
@@ -39,14 +40,12 @@ lazy from quorumquake.harness.drill.disaster.course import Course
 _HELD_NS: Final = 50 * MILLISECOND  # between two checks whether paused payments may go on
 
 
-class Drill(RecordedCheck):
+class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
     """Replaces the faults of the main phase by the rows of a drill. That phase ends with the last row."""
 
+    stage = Stage.MAIN_PHASE
+    after = (WatchesCluster,)
     record = DRILL
-
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.is_timed = bool(spec.drill)
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -83,18 +82,15 @@ class Drill(RecordedCheck):
             raise UsageError("a drill on a running cluster needs --hosts; `quorumquake hosts` drafts that file")
         if spec.nemesis or spec.faults or spec.rates or spec.operations is not None:
             raise UsageError("a drill has its own faults and load: omit --nemesis, and those of a scenario")
-        if self.settings.elections is not None:
+        if self.features.find(TunesElections):
             raise UsageError("a drill keeps the servers' own settings: omit --deep")
         of_disasters.refuse(spec, workload)
 
     def notes(self) -> list[str]:
         return [] if self._has_disaster else notes_on_timers(self.spec)
 
-    def meet_cluster(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-
-    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
-        return Schedule((), drill=plan_drill(self.spec, self._cluster, topology))
+    def wrap_schedule(self, schedule: Schedule, topology: Topology, cluster: Cluster) -> Schedule:
+        return Schedule((), drill=plan_drill(self.spec, cluster, topology))
 
     # The run.
 
@@ -103,16 +99,19 @@ class Drill(RecordedCheck):
         assert run.schedule.drill is not None
         self._plan = run.schedule.drill
         self._workload = cast("Payments", run.workload)
-        self._keys = self.settings.watched_keys = list(self._workload.account_keys())
+        self._keys = list(self._workload.account_keys())
         self._orders = Orders()
         self._service = ServiceLevel()
-        self._pace = Pace(self._workload, self.settings.rate, is_free=self.spec.may_lower_payments)
+        self._pace = Pace(self._workload, run.rate, is_free=self.spec.may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
         self._injector = DisasterFaults(self._orders)
         self._disaster: Course | None = None
         if (name := self._plan.rows[0].name) in DISASTERS:
             self._disaster = Course(run, name, self._injector)
         return True
+
+    def watched_keys(self) -> list[bytes]:
+        return self._keys
 
     def nemesis_ops(self) -> NemesisOps:
         return self._injector.nemesis_ops() if self._disaster else {}

@@ -21,6 +21,7 @@ from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
+from quorumquake.harness.feature.services import UpgradesServers
 from quorumquake.harness.records.drill.entries import Baseline, Begin, Entry, Forced, Skipped, Started
 from quorumquake.nemesis.blast_radius import forbidden_nodes, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
@@ -226,8 +227,7 @@ class Rows:
 
     async def _upgrade(self, ids: Sequence[int]) -> Played:
         """Upgrade one server after the other, until one fails."""
-        next_step = self._run.features.settings.next_upgrade_step
-        assert next_step is not None
+        next_step = self._run.features.get(UpgradesServers).next_step
         for fault_id in ids:
             done = None
             for _ in range(_UPGRADE_TRIES):

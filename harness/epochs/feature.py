@@ -9,7 +9,7 @@ from typing import Final
 from quorumquake.harness.check.background import BackgroundChecks, EpochJob, EpochOutcome
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.whole_run import SLOWED
-from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
+from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of, why_no_epochs
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.generators import deferred, observed, sequence, time_limit
 from quorumquake.harness.core.interfaces import Generator, Workload
@@ -19,7 +19,9 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.epochs.chain import Chain, Epoch
 from quorumquake.harness.epochs.upkeep import Rereads, wait_until
-from quorumquake.harness.feature import Feature, Observer, Phase
+from quorumquake.harness.feature import Feature, Phase, Stage
+from quorumquake.harness.feature.rare_hooks import Observer, OpensRecorder
+from quorumquake.harness.features.resources import WindDown
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.system import machine_clock
@@ -35,18 +37,21 @@ ANNOUNCED: Final = 10  # epochs with an anomaly
 _FINDING: Final = 500  # characters
 
 
-class Epochs(Feature):
+class Epochs(Feature, OpensRecorder):
     """Lets a long run go on in epochs. This feature is also the ``Runtime`` of the chain of epochs."""
 
+    stage = Stage.OPERATIONS
+    after = (WindDown,)  # so that the epochs have their upkeep in a prolonged main phase too
+
     def refuse(self, workload: Workload) -> None:
-        if self.spec.epoch_size and self.settings.why_no_epochs:
-            raise UsageError(f"--epoch-size does not work here: {self.settings.why_no_epochs}")
+        if self.spec.epoch_size and (reason := why_no_epochs(self.spec)):
+            raise UsageError(f"--epoch-size does not work here: {reason}")
 
     def join(self) -> bool:
         run = self.run
         spec = self.spec
         workload = self.run.workload
-        if run.folder is None or self.settings.why_no_epochs or not isinstance(workload, InEpochs):
+        if run.folder is None or why_no_epochs(spec) or not isinstance(workload, InEpochs):
             return False
         self._folder = run.folder
         self._watcher = run.watcher

@@ -2,7 +2,7 @@
 
 import asyncio
 import dataclasses
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.one_history import Check, acceptable_names
 from quorumquake.harness.check.parts import load_common
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
@@ -19,7 +19,15 @@ from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.evidence.early_check import EarlyCheck
 from quorumquake.harness.evidence.keys import AnomalyCase, KeyFinder, entries_of, merge_keys
-from quorumquake.harness.feature import BackgroundTask, Feature, Observer
+from quorumquake.harness.feature import BackgroundTask, Feature, Stage
+from quorumquake.harness.feature.rare_hooks import (
+    FollowsAnomalies,
+    LimitsSafePoint,
+    Observer,
+    ObservesEpochs,
+    SavesEvidence,
+)
+from quorumquake.harness.feature.services import KeepsColdKeys, collects_garbage
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Occasion
@@ -35,8 +43,10 @@ MOST_ANOMALIES: Final = 40
 MOST_EPOCHS: Final = 3  # the most epochs whose histories are loaded again
 
 
-class MvccEvidence(Feature):
+class MvccEvidence(Feature, SavesEvidence, ObservesEpochs, FollowsAnomalies, LimitsSafePoint):
     """Writes ``records.json``. If the run collects garbage, it holds the safe point from the first anomaly on."""
+
+    stage = Stage.STORED_DATA
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -47,7 +57,7 @@ class MvccEvidence(Feature):
             return False
         self._folder = self.run.folder
         self._early = EarlyCheck(self._folder, self.run.features)
-        self._checks_early = self.settings.collects_garbage and not self.spec.fail_fast
+        self._checks_early = collects_garbage(self.features) and not self.spec.fail_fast
         self._safe_point = 0
         self._now: Callable[[], int] = int
         self._captures: list[Capture] = []
@@ -57,7 +67,7 @@ class MvccEvidence(Feature):
         return (lambda _: self._early.grown.add(epoch)) if self._checks_early else None
 
     def on_anomaly(self, anomaly: Anomaly) -> None:
-        may_be_accepted = anomaly.name in self.settings.explained
+        may_be_accepted = anomaly.name in acceptable_names(self.spec)
         if not may_be_accepted and len(self._early.found) < MOST_ANOMALIES:
             self._early.found.append(anomaly)
 
@@ -120,8 +130,12 @@ class MvccEvidence(Feature):
                     cases[at] = AnomalyCase(
                         anomalies[at], entries_of(anomalies[at], history), incident_keys.get(at, ())
                     )
-        finder = KeyFinder(self.run.workload, RequestTrace(folder), self.settings.cold_keys)
+        finder = KeyFinder(self.run.workload, RequestTrace(folder), self._cold_keys())
         return finder.keys_of(cases[at] for at in order if at in cases)
+
+    def _cold_keys(self) -> Mapping[int, bytes]:
+        keeper = self.features.find(KeepsColdKeys)
+        return keeper.cold_keys if keeper else {}
 
     def _load(self, epoch: int | msgspec.UnsetType) -> History | None:
         if epoch is msgspec.UNSET and self._folder.is_long:
@@ -139,7 +153,7 @@ class MvccEvidence(Feature):
         facilities = facilities_of(self.run.cluster)
         access = dataclasses.replace(Access.of(self.spec), names=facilities.names)
         pads = bool(self.spec.padded_to)
-        cold = self.settings.cold_keys.values()
+        cold = self._cold_keys().values()
         wanted = [mvcc.WantedKey(asked.key, asked.around, pads and asked.key not in cold) for asked in capture.keys]
         found = await mvcc.read_records(self.run.cluster.pd_addresses, access, mvcc.RecordsQuery(wanted))
         keys = []

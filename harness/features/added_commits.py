@@ -4,18 +4,16 @@ from quorumquake.checkers.run.coverage import Coverage, modes_missed
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.text import either
-from quorumquake.harness.feature import CheckCase, Feature, Settings
+from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.feature.services import TriesModes
 from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.modes import MIXED_COMMITS
 
 
-class AddedCommits(Feature):
+class AddedCommits(Feature, TriesModes):
     """Makes the ways to commit optional if the harness has chosen them, and warns of those that never happened."""
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.optional_modes += MIXED_COMMITS
-        settings.counts_modes = True
+    optional_modes = MIXED_COMMITS
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:

@@ -8,6 +8,7 @@ from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.records.reach import LIMITS_MET, Reach
 from quorumquake.harness.records.results import Results
@@ -19,6 +20,8 @@ NAME: Final = "setup"
 
 class AskedSetup(Feature):
     """Makes a run unknown if no store met a small limit, or if a zone was lost before PD had spread the replicas."""
+
+    after = (ReachWatch,)  # whose counts it reads
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:

@@ -11,8 +11,9 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import exit_code
-from quorumquake.harness.feature import CheckCase
-from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.feature import CheckCase, Stage
+from quorumquake.harness.features.library_blame import LibraryBlame
+from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 from quorumquake.harness.records.crowding import MACHINE, crowding_in, watching_machine
 from quorumquake.harness.records.results import Results
 
@@ -20,6 +21,8 @@ from quorumquake.harness.records.results import Results
 class Crowding(RecordedCheck):
     """Watches the machine of a new cluster in Docker, and sets ``Results.crowding``."""
 
+    stage = Stage.LAST_WORD
+    after = (LibraryBlame, AdvisoryCheck)  # which add verdicts
     record = MACHINE
     amends_early = True
 
@@ -46,7 +49,7 @@ class Crowding(RecordedCheck):
             samples = list(MACHINE.read(case.folder))
         except UnusableRecord as error:
             return replace(results, warnings=[*results.warnings, f"Crowding was not judged: {error}."])
-        verdicts = [doubt_timed(each, samples) for each in results.verdicts]
+        verdicts = [doubt_timed(verdict, samples) for verdict in results.verdicts]
         if results.valid is False and merge(verdicts) is not False:  # intermediate results have their verdict already
             code = int(exit_code("unknown", interrupted=results.interrupted))
             results = replace(results, valid="unknown", exit_code=code)

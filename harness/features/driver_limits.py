@@ -9,7 +9,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import BY_HARNESS, INVOKE, OK, SAFE_TS, Op
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.feature import Feature, Settings
+from quorumquake.harness.feature import Feature, Features
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.modes import MIXED_COMMITS, PLAIN
 from quorumquake.workloads.parts.registry import Traits, make_workload, traits_of
@@ -20,10 +20,10 @@ _MIXED: Final = {"locks": get_args(Locks), "commit": MIXED_COMMITS, "read-from":
 class DriverLimits(Feature):
     """Holds the options and the workload against the abilities of the driver."""
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        assert spec.library is not None
-        self._library = spec.library
+    def __init__(self, features: Features) -> None:
+        super().__init__(features)
+        assert self.spec.library is not None
+        self._library = self.spec.library
         self._has_failed_finally = False
         self._has_warned = False
 

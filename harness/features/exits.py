@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 import traceback
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +13,8 @@ from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Run
+from quorumquake.harness.features.client_library import ClientLibrary
+from quorumquake.harness.features.other_system import OtherSystem
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
 from quorumquake.harness.records.results import Results
@@ -34,8 +36,15 @@ class ExitWatch(Feature):
     then, the run fails.
     """
 
+    after = (ClientLibrary, OtherSystem)  # they may excuse the verdicts before them, and nothing excuses a crash
+    _watch: _Watch | None = None
+
+    @property
+    def exits(self) -> Sequence[ServerExit]:
+        """The servers that have ended by themselves so far."""
+        return self._watch.exits if self._watch else ()
+
     def join(self) -> bool:
-        self._watch: _Watch | None = None
         return self.run.folder is not None
 
     @contextlib.asynccontextmanager
@@ -69,6 +78,7 @@ class _Watch:
         self._origin_ns = origin_ns
         self._run = run
         self._path = path
+        self.exits: Sequence[ServerExit] = ()
         self._written: list[ServerExit] | None = None
         self._reported: set[tuple[str, bool, object]] = set()
         self._explained: set[object] = set()
@@ -97,10 +107,10 @@ class _Watch:
             return False
         self._failure = None
         self._seen_until = now
-        self._run.features.settings.exits = exits
+        self.exits = exits
         self._write(exits)
-        for each in exits:
-            self._report_once(each, late=each.failing and now - each.time > START_S * SECOND)
+        for server_exit in exits:
+            self._report_once(server_exit, late=server_exit.failing and now - server_exit.time > START_S * SECOND)
         return True
 
     async def finish(self) -> None:
@@ -119,19 +129,21 @@ class _Watch:
             RunFolder.write_json(self._path, exits)
             self._written = exits
 
-    def _report_once(self, each: ServerExit, *, late: bool) -> None:
+    def _report_once(self, server_exit: ServerExit, *, late: bool) -> None:
         """Announce that a server process ended, once for each node and kind of failure.
 
         Announce it once more if it is ``late``: the server has not started within a minute.
         """
-        key = (each.node, late, each.likeness)
-        if key in self._reported or (each.recovered and (each.node, False, each.time) in self._reported):
+        key = (server_exit.node, late, server_exit.likeness)
+        if key in self._reported or (
+            server_exit.recovered and (server_exit.node, False, server_exit.time) in self._reported
+        ):
             return
-        self._reported |= {key, (each.node, False, each.time)}
-        sentence = each.describe() + (f" and did not start within {START_S} s" if late else "")
-        is_new = each.likeness not in self._explained and not each.failpoint
-        self._explained.add(each.likeness)
-        for line in (sentence, *(each.evidence if is_new else ())):
+        self._reported |= {key, (server_exit.node, False, server_exit.time)}
+        sentence = server_exit.describe() + (f" and did not start within {START_S} s" if late else "")
+        is_new = server_exit.likeness not in self._explained and not server_exit.failpoint
+        self._explained.add(server_exit.likeness)
+        for line in (sentence, *(server_exit.evidence if is_new else ())):
             self._run.watcher.say(line)
 
 

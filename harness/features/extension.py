@@ -19,7 +19,7 @@ from quorumquake.harness.core.generators import time_limit as limited
 from quorumquake.harness.core.interfaces import CheckContext, Generator
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.feature import Feature, Phase
+from quorumquake.harness.feature import Feature, Phase, Stage
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.registry import NEMESES
@@ -31,6 +31,8 @@ CHECK_NS: Final = 5 * SECOND  # between two looks at what the run has shown
 
 class Extension(Feature):
     """Goes on with the main phase until it has shown enough, at most for as long again."""
+
+    stage = Stage.OPERATIONS
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:

@@ -12,7 +12,9 @@ from quorumquake.harness.core.interfaces import Context, Generator, Streaming, S
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Feature, Observer, Phase, Settings, StopMode
+from quorumquake.harness.feature import Feature, Phase, StopMode
+from quorumquake.harness.feature.rare_hooks import FollowsAnomalies, Observer, ObservesEpochs
+from quorumquake.harness.features.exits import ExitWatch
 
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
@@ -21,8 +23,10 @@ _WHOLE_CHECK_EVERY_NS: Final = 15 * SECOND  # such a check blocks the run
 _POLL_NS: Final = 100 * MILLISECOND
 
 
-class FailFast(Feature):
+class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
     """Checks a history while it is recorded, for ``--fail-fast`` and the live page. Only the first stops a run."""
+
+    judged_until_ns: int | None = None  # a streaming checker has judged the history so far; None if none runs
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -44,11 +48,11 @@ class FailFast(Feature):
         self._gave_up = ""  # a warning, if a streaming checker has crashed
         if not isinstance(workload, StreamsChecks):
             return False
-        if not (self.spec.fail_fast or _anomalies_stand(self.spec, self.settings)):
+        if not (self.spec.fail_fast or _anomalies_stand(self.spec)):
             return False
         self._make_checker = workload.streaming
         self._has_ended = False  # a checker has crashed or found an anomaly, so it judges nothing after that
-        self.settings.checked_until_ns = 0
+        self.judged_until_ns = 0
         return True
 
     def epoch_observer(self, epoch: int) -> Observer:
@@ -96,14 +100,14 @@ class FailFast(Feature):
             if not self.spec.fail_fast:
                 self._every_ns = max(CHECK_EVERY_NS, kept * _PER_KEPT_NS)
             if not self._has_ended:
-                self.settings.checked_until_ns = recorded_until
+                self.judged_until_ns = recorded_until
             if self.spec.fail_fast:
                 self._stop_at_lost_server(recorded_until)
 
     def _stop_at_lost_server(self, now_ns: int) -> None:
         """Stop the run if a server fails at each start, and the whole check so far has an anomaly."""
         run = self.run
-        lost = [server_exit.node for server_exit in self.settings.exits if server_exit.is_hopeless]
+        lost = [server_exit.node for server_exit in self.features.get(ExitWatch).exits if server_exit.is_hopeless]
         if lost and run.folder is not None and now_ns >= self._next_whole_check_ns:
             self._next_whole_check_ns = now_ns + _WHOLE_CHECK_EVERY_NS
             if has_certain_anomaly(Check(run.features), run.folder):
@@ -134,10 +138,10 @@ class FailFast(Feature):
             self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")
 
 
-def _anomalies_stand(spec: RunSpec, settings: Settings) -> bool:
+def _anomalies_stand(spec: RunSpec) -> bool:
     """Return whether the final check is sure to blame the cluster for what a streaming checker finds.
 
     It may blame tikv-client or a driver instead, accept a known anomaly, or ask for a weaker model.
     """
     may_blame_library = spec.library is not None or (spec.uses_library and spec.client == "tikv-client")
-    return spec.system_name == "tikv" and not (may_blame_library or settings.accepts_anomalies or spec.model)
+    return spec.system_name == "tikv" and not (may_blame_library or spec.accepted or spec.model)

@@ -15,6 +15,7 @@ from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, StopMode
+from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.system import machine_clock
@@ -26,6 +27,8 @@ _PAUSE_FACTOR: Final = 10  # times the duration of the last check is added, beca
 
 class GiveUp(Feature):
     """Aborts a run on real servers whose phases after the main phase drag on although an anomaly is certain."""
+
+    after = (FailFast,)  # it must see the end of all that belongs to the main phase
 
     def join(self) -> bool:
         self._main_ended = self._next_look = math.inf  # in seconds of the monotonic clock

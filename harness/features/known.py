@@ -6,12 +6,11 @@
 from typing import Final
 
 from quorumquake.checkers.known import accept
-from quorumquake.checkers.shipped.runs import acceptable_anomalies, acceptable_findings, recognise_anomaly
+from quorumquake.checkers.shipped.runs import acceptable_findings, recognise_anomaly
 from quorumquake.harness.check.run_record import record_of
-from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.feature import CheckCase, Feature, Settings
+from quorumquake.harness.feature import CheckCase, Feature, Features, Stage
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.words.known_matches import entries_of
@@ -34,16 +33,15 @@ _LABELS: Final = """\
 class Known(Feature):
     """Labels the anomalies that match or resemble a shipped finding, and moves accepted ones out of the verdicts."""
 
+    stage = Stage.LAST_WORD
+    after = (Feature,)  # it may label and accept the anomalies of all others
     amends_early = True
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.explained = frozenset(entry.anomaly for entry in spec.accepted)
-        settings.accepts_anomalies = bool(settings.explained)
+    def __init__(self, features: Features) -> None:
+        super().__init__(features)
         self._shipped: dict[str, tuple[str, ...]] = {}
-        if spec.only_new:
-            settings.explained |= acceptable_anomalies()
-            self._shipped = acceptable_findings() if spec.shipped is None else spec.shipped
+        if self.spec.only_new:
+            self._shipped = acceptable_findings() if self.spec.shipped is None else self.spec.shipped
 
     def refuse(self, workload: Workload) -> None:
         if self.spec.fail_fast and self.spec.accepted:  # no streaming checker reports a shipped finding

@@ -14,11 +14,12 @@ from quorumquake.checkers.library.blame import Causes, blames_cluster, shift_bla
 from quorumquake.checkers.library.mistakes import LibraryMistakes, judge_tap, mistakes_in
 from quorumquake.checkers.library.review import Review
 from quorumquake.checkers.models import together
+from quorumquake.harness.check.one_history import acceptable_names
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section
 from quorumquake.harness.core.verdict import Verdict, worst
-from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.feature import CheckCase, Feature, Stage
 from quorumquake.harness.history.epoch_folder import common_history, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -39,6 +40,7 @@ _SECTION: Final = """\
 class LibraryBlame(Feature):
     """Reports the mistakes of a library, and keeps the anomalies that they can explain from blaming TiKV."""
 
+    stage = Stage.LAST_WORD
     amends_early = True
 
     @staticmethod
@@ -77,7 +79,7 @@ class LibraryBlame(Feature):
 
     def _shortened(self, verdict: Verdict) -> Verdict:
         """Return a verdict with the usual number of explained anomalies, unless ``--known`` must compare them all."""
-        if self.settings.explained.isdisjoint(verdict.counts):
+        if acceptable_names(self.spec).isdisjoint(verdict.counts):
             return replace(verdict, anomalies=first_of_each(verdict.anomalies))
         return verdict
 

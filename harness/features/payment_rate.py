@@ -14,7 +14,7 @@ MOST_CLIENTS: Final = 10_000  # as for --concurrency
 
 
 class PaymentRate(Feature):
-    """Sets the defaults of an open loop, and says if the user's options may hold payments back."""
+    """Sets the defaults of an open loop, which replace those of ``--deep``. Says what may hold payments back."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -46,7 +46,7 @@ class PaymentRate(Feature):
 
     def join(self) -> bool:
         if isinstance(workload := self.run.workload, Payments) and self.spec.payments:
-            workload.rate = self.settings.rate
+            workload.rate = self.run.rate
         return False
 
 

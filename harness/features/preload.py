@@ -8,11 +8,12 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.rare_hooks import PreparesCluster
 from quorumquake.harness.history.fault_table import kind_row, nemesis_row
 from quorumquake.workloads.parts.registry import traits_of
 
 
-class Preloading(Feature):
+class Preloading(Feature, PreparesCluster):
     """Lets the cluster fill itself. ``Access.has_preload`` keeps the rest of the run away from these regions."""
 
     @staticmethod

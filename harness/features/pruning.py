@@ -13,6 +13,7 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.services import collects_garbage
 
 WORKLOADS: Final = ("append", "bank", "payments", "register", "rw-register")  # others may read far back
 ROUND_OPS: Final = 20_000
@@ -53,7 +54,7 @@ class Pruning(Feature):
         if pruner is None:
             return True
         # A run that collects garbage needs no pruning, and a planted bug may read any version.
-        prunes_versions = not self.settings.collects_garbage and (is_long or spec.bug is None)
+        prunes_versions = not collects_garbage(self.features) and (is_long or spec.bug is None)
         if prunes_versions and not pruner.prune_versions(round(spec.staleness_s * 1000)):
             return False
         if is_long:

@@ -14,6 +14,7 @@ from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.feature.services import TimesLoad
 from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ELECTIONS, MERGES, SPLITS, Reach
@@ -55,7 +56,7 @@ class ReachWatch(Feature):
             self.run.warn(f"{self._folder.reach.name} may be incomplete: {self._errors[0]}")
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
-        while self._meter.every_s and not self.settings.is_timed:
+        while self._meter.every_s and not self.features.find(TimesLoad):
             await asyncio.sleep(self._meter.every_s)
             await self._record()
 

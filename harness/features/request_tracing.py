@@ -39,7 +39,6 @@ class RequestTracing(Feature):
         self._epoch = 0  # the newest one
         self._workers = self.run.workers
         self._workers.trace_requests(self._folder.requests)
-        self.settings.traces_requests = True
         return True
 
     def observe(self, op: Op) -> None:

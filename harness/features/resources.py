@@ -24,7 +24,7 @@ from quorumquake.harness.check.memory_estimate import (
     profile_of,
 )
 from quorumquake.harness.commit_record.feature import RecordsCommits
-from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
+from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of, why_no_epochs
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EarlyStop, UsageError
 from quorumquake.harness.core.generators import unless
@@ -32,7 +32,8 @@ from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
 from quorumquake.harness.core.text import size
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature, Phase, StopMode
+from quorumquake.harness.feature import Feature, Phase, Stage, StopMode
+from quorumquake.harness.features.extension import Extension
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
@@ -62,7 +63,7 @@ class ResourceWatch(Feature):
         folder = self.run.folder
         if folder is None:
             return False
-        has_epochs = not self.settings.why_no_epochs
+        has_epochs = not why_no_epochs(spec)
         plain_ops = math.inf
         if has_epochs and isinstance(run.workload, InEpochs):
             plain_ops = sizes_of(spec, run.workload.weight()).first
@@ -88,6 +89,9 @@ class ResourceWatch(Feature):
 
 class WindDown(Feature):
     """Ends the main phase of a recorded run as soon as any feature asks for ``StopMode.WIND_DOWN``."""
+
+    stage = Stage.OPERATIONS
+    after = (Extension,)  # so that it ends the prolonged phase too
 
     def join(self) -> bool:
         return self.run.folder is not None

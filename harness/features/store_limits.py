@@ -10,6 +10,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import HasModes
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.services import optional_modes
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.nemesis.registry import NEMESES, takes_stores_away
@@ -55,7 +56,7 @@ class StoreLimits(Feature):
         workload = self.run.workload
         if not isinstance(workload, HasModes) or not workload.has_transactions:
             return []
-        missing = releases.lacking(described, self.settings.optional_modes, releases.MODES_SINCE)
+        missing = releases.lacking(described, optional_modes(self.features), releases.MODES_SINCE)
         commit = tuple(mode for mode in workload.modes.commit if mode not in missing)
         read_from = tuple(mode for mode in workload.modes.read_from if mode not in missing)
         workload.modes = msgspec.structs.replace(workload.modes, commit=commit, read_from=read_from)

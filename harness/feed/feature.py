@@ -30,6 +30,7 @@ lazy from quorumquake.reports.words.run_facts import store_versions
 class FeedWatch(RecordsCommits):
     """Follows the change feed with a client of its own. The feed adds no operation to the history."""
 
+    after = (RecordsCommits, *RecordsCommits.after)  # it records the safe point that all others have left
     record = FEED
     switch = "change-feed"
     _subscriber: Subscriber | None = None  # only in the harness

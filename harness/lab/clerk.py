@@ -18,6 +18,7 @@ from quorumquake.harness.core.planned import STATES, Wait
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.feature import Run
+from quorumquake.harness.lab.costs import LabCosts
 from quorumquake.harness.lab.desk import Desk
 from quorumquake.harness.lab.experiment import Experiment, Step, sentence
 from quorumquake.harness.lab.guards import Guards
@@ -96,7 +97,7 @@ class Clerk:
 
     def _begin(self, now: int) -> None:
         self.has_begun, self.origin = True, now
-        self._record(Rate(now, self._run.features.settings.rate.current or 0.0))
+        self._record(Rate(now, self._run.rate.current or 0.0))
         states = list(STATES) if facilities_of(self._run.cluster).lookout else []
         self._desk.menu = Menu(list(self._guards.forms.values()), self._most_rate, states)
 
@@ -149,7 +150,7 @@ class Clerk:
     def _set_rate(self, rate: float) -> Answer:
         if not 1 <= rate <= self._most_rate:
             raise UsageError(f"the rate must be from 1 to {self._most_rate:g}, which --max-rate sets, not {rate:g}")
-        load = self._run.features.settings.rate
+        load = self._run.rate
         if rate != load.current:
             at = max([self.origin + self._soon, *(change.at + MILLISECOND for change in load.changes[-1:])])
             load.change(at, rate)
@@ -205,7 +206,7 @@ class Clerk:
             self._stop_taking()
             experiment.heal(None, self._soon, Future())
             self._run.watcher.say("ending the lab")
-        is_calm = not experiment.steps and not self._run.features.settings.is_recovering()
+        is_calm = not experiment.steps and not self._run.features.get(LabCosts).has_open_group
         if is_calm or self.now > self._ending_since + _PATIENCE_NS:
             rested = 0 if experiment.calm_since is None else experiment.calm_since + REST_NS
             self.end = min(self.end, math.ceil(max(self.now + 2 * _POLL_NS, rested) / SECOND) * SECOND)

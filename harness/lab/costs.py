@@ -1,7 +1,7 @@
 """Measures what the faults of a lab cost: for its page, and from its folder for the results and the report."""
 
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -16,7 +16,8 @@ from quorumquake.harness.core.op import DUE, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.service import WINDOW_NS, Payment, ServiceLevel
-from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.feature import CheckCase, WatchesCluster
+from quorumquake.harness.feature.services import AmendsSnapshots, ChoosesWatchedKeys
 from quorumquake.harness.lab.costs_so_far import CostsSoFar
 from quorumquake.harness.lab.groups import Groups
 from quorumquake.harness.recorded_check import RecordedCheck
@@ -35,9 +36,10 @@ _OTHER_WORKLOAD: Final = f"costs are measured only with the workload {Payments.n
 _NO_WATCH: Final = "this cluster does not show its regions"
 
 
-class LabCosts(RecordedCheck):
+class LabCosts(RecordedCheck, ChoosesWatchedKeys, AmendsSnapshots):
     """Records the groups of faults and the regions, as a drill does. An error here costs only the figures."""
 
+    after = (WatchesCluster,)
     record = COSTS
 
     @staticmethod
@@ -48,21 +50,26 @@ class LabCosts(RecordedCheck):
 
     def join(self) -> bool:
         run = self.run
-        self.settings.live_parts.append(self._with_costs)
         self._first_fault: int | None = None
         self._why_unknown = _OTHER_WORKLOAD
         if isinstance(workload := run.workload, Payments):
             self._why_unknown = "" if run.watch else _NO_WATCH
             self._workload = workload
-            self.settings.watched_keys = workload.account_keys()
             self._writer = run.writer(COSTS)
             self._service = ServiceLevel()
             self._groups = Groups(run, self._service, self._writer.add)
-            self._so_far = CostsSoFar(workload, self.settings.rate, self._groups.all)
-            self.settings.is_recovering = lambda: not self._why_unknown and self._groups.open is not None
+            self._so_far = CostsSoFar(workload, self.run.rate, self._groups.all)
             self._usual_rate: float | None = None  # that of the baseline in ``_service``
             self._discarded_at = 0
         return True
+
+    def watched_keys(self) -> Sequence[bytes]:
+        return self.run.workload.account_keys() if isinstance(self.run.workload, Payments) else ()
+
+    @property
+    def has_open_group(self) -> bool:
+        """Whether the cluster still recovers from a group of faults, whose costs need the load until then."""
+        return not self._why_unknown and self._groups.open is not None
 
     @contextlib.contextmanager
     def _guarded(self) -> Iterator[None]:
@@ -93,7 +100,7 @@ class LabCosts(RecordedCheck):
         with self._guarded():
             async with watch.closely():
                 _, timers = await watch.lookout.timers()
-                self._note(Begin(clock.now(), ["lab"], self.settings.rate.first or 0, timers))
+                self._note(Begin(clock.now(), ["lab"], self.run.rate.first or 0, timers))
                 await self._groups.follow(clock, watch)
 
     def observe(self, op: Op) -> None:
@@ -112,13 +119,13 @@ class LabCosts(RecordedCheck):
         was_calm = not self._groups.open
         self._groups.observe(op)
         if was_calm and self._groups.open:
-            self._usual_rate = self.settings.rate.at(op.time + 1)
+            self._usual_rate = self.run.rate.at(op.time + 1)
             self._service.set_baseline(*self._so_far.usual_accounts(op.time) or ((), WINDOW_NS))
 
     def tick(self, recorded_until: int) -> None:
         if self._why_unknown:
             return
-        if self._usual_rate and self.settings.rate.at(recorded_until + 1) != self._usual_rate:
+        if self._usual_rate and self.run.rate.at(recorded_until + 1) != self._usual_rate:
             self._usual_rate = None
             self._service.set_baseline((), WINDOW_NS)  # at a lower rate, the old one would never be reached
         if recorded_until >= self._discarded_at + _DISCARD_NS:
@@ -126,7 +133,7 @@ class LabCosts(RecordedCheck):
             with self._guarded():
                 self._so_far.discard_old()
 
-    def _with_costs(self, snapshot: Snapshot) -> Snapshot:
+    def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
         costs: list[Cost] = []
         if not self._why_unknown:
             with self._guarded():

@@ -7,12 +7,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import HEAL_ALL, Op
 from quorumquake.harness.core.time import SECOND, Clock
-from quorumquake.harness.feature import Feature, Phase, ServerNeeds, Settings
+from quorumquake.harness.feature import Feature, Phase, ServerNeeds, Stage
+from quorumquake.harness.feature.rare_hooks import TakesSignals
+from quorumquake.harness.feature.services import AmendsSnapshots
 from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.lab.clerk import Clerk
 from quorumquake.harness.lab.desk import DESK, Desk
@@ -28,13 +31,11 @@ _SAVE_S: Final = 2.0  # real seconds between two versions of the scenario, of wh
 _SLACK_S: Final = 0.1  # the simulation makes up for this much delay, and no more
 
 
-class Lab(Feature):
+class Lab(Feature, TakesSignals, AmendsSnapshots):
     """Adds the ordered faults to the main phase, which ends at an order, at Ctrl-C or at the time limit."""
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.has_ordered_faults = spec.lab
-        self._clerk: Clerk | None = None
+    stage = Stage.MAIN_PHASE  # so that its faults stand where those of its scenario will
+    _clerk: Clerk | None = None
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -59,14 +60,13 @@ class Lab(Feature):
         if other := next((name for name, is_given in own_phase.items() if is_given), None):
             raise UsageError(f"{other} plans its own faults, so it does not work in a lab")
 
-    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
+    def wrap_schedule(self, schedule: Schedule, topology: Topology, cluster: Cluster) -> Schedule:
         return replace(schedule, of_orders=topology)
 
     def join(self) -> bool:
         self._desk = DESK.get() or Desk()
         self._paced = (0, 0.0)  # a time of the history, and when it was due on the monotonic clock
         self._has_signal = False
-        self.settings.live_parts.append(self._amend)
         return True
 
     @contextlib.asynccontextmanager
@@ -91,7 +91,7 @@ class Lab(Feature):
         while True:
             if self._clerk and machine_clock.monotonic() >= due:
                 with contextlib.suppress(EnvironmentFailure):  # the last version reports it
-                    scenario = self._clerk.experiment.scenario(self.spec, self.settings.rate.changes, self._clerk.now)
+                    scenario = self._clerk.experiment.scenario(self.spec, self.run.rate.changes, self._clerk.now)
                     await asyncio.to_thread(self.run.save_scenario, *scenario)
                 due = machine_clock.monotonic() + _SAVE_S
             await clock.sleep_until(clock.now() + SECOND)
@@ -119,9 +119,9 @@ class Lab(Feature):
         if clerk := self._clerk:
             with contextlib.suppress(EnvironmentFailure):  # the run writes it again with the verdict
                 ended = min(clerk.now, clerk.end)
-                self.run.save_scenario(*clerk.experiment.scenario(self.spec, self.settings.rate.changes, ended))
+                self.run.save_scenario(*clerk.experiment.scenario(self.spec, self.run.rate.changes, ended))
 
-    def _amend(self, snapshot: Snapshot) -> Snapshot:
+    def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
         if (clerk := self._clerk) is None:
             return snapshot
         ends = {

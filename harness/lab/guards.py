@@ -15,7 +15,7 @@ from quorumquake.harness.core.op import WAIT_FOR
 from quorumquake.harness.core.planned import Order, PlannedFault, Wait
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.drill.majorities import raft_groups, without_writes
-from quorumquake.harness.feature import Run
+from quorumquake.harness.feature import Run, WatchesCluster
 from quorumquake.harness.lab.menu import LONGEST_ON_HOSTS_NS, allows_clients, forms_of, from_form
 from quorumquake.nemesis.active_faults import ActiveFault, has_majority
 from quorumquake.nemesis.blast_radius import require_allowed
@@ -118,7 +118,7 @@ class Guards:
 
     def lost_majorities(self, fault: ActiveFault, others: Sequence[ActiveFault]) -> str:
         """Return in words which groups lose their majority by this fault; empty if none does."""
-        watch = self._run.features.settings.live_watch
+        watch = self._run.features.get(WatchesCluster).live_watch
         regions = watch.regions if watch else []
         groups = raft_groups(self._topology.pds, regions) | ({} if regions else {-1: self._topology.stores})
 

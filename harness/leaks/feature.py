@@ -16,7 +16,8 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import CheckCase, Settings
+from quorumquake.harness.feature import CheckCase, Features, Stage, WatchesCluster
+from quorumquake.harness.feature.services import NeedsSettling, needs_settling
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 from quorumquake.harness.records.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
@@ -29,17 +30,19 @@ _LONGEST_BOUND_MS: Final = 120_000  # a run does not wait for a longer one
 _PATIENCE: Final = 1.5  # the longest wait, in bounds; a bound restarts when a store releases a part, or regions change
 
 
-class LeakWatch(AdvisoryCheck):
+class LeakWatch(AdvisoryCheck, NeedsSettling):
     """Measures the stores, and sets ``Results.leaks``."""
 
+    stage = Stage.WATCH  # other features hold something in a store until they end
+    after = (WatchesCluster,)
     record = USAGE
     name = LEAK_CHECKER
     option = "leaks"
     fails_by_default = True
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.settles |= spec.leaks == "fail"
+    def __init__(self, features: Features) -> None:
+        super().__init__(features)
+        self.needs_settling = self.spec.leaks == "fail"
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -68,7 +71,7 @@ class LeakWatch(AdvisoryCheck):
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
         yield
-        if self.settings.settles and self._has_settled and not self._has_faults():
+        if needs_settling(self.features) and self._has_settled and not self._has_faults():
             await self._record_safely(self._watch_idle_stores())
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:

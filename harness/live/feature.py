@@ -14,7 +14,11 @@ from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature import Feature, WatchesCluster
+from quorumquake.harness.feature.rare_hooks import FollowsAnomalies
+from quorumquake.harness.feature.services import AmendsSnapshots, FollowsSamples
+from quorumquake.harness.features.exits import ExitWatch
+from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.live.faults import RecentFaults
 from quorumquake.harness.live.load import RecentLoad
 from quorumquake.harness.live.servers import RecentServers
@@ -22,6 +26,7 @@ from quorumquake.harness.live.snapshots import remove_snapshot, write_snapshot
 from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
+from quorumquake.harness.records.series import Sample
 from quorumquake.harness.system import machine_clock
 from quorumquake.workloads.parts.registry import traits_of
 
@@ -33,8 +38,10 @@ _MOST_EXITS: Final = 50
 _TEXT: Final = 400  # characters
 
 
-class Live(Feature):
+class Live(Feature, FollowsAnomalies, FollowsSamples):
     """Keeps ``live.json`` fresh. It only reads the run, and none of its errors disturbs the run."""
+
+    after = (WatchesCluster, ExitWatch, FailFast, AmendsSnapshots)
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -51,8 +58,9 @@ class Live(Feature):
         changes = partial(Borders(run.workload).read, run.folder)
         self._load = RecentLoad(layout if self.spec.system_name == "tikv" else None, changes)
         self._faults = RecentFaults(run.schedule)
-        self._servers = RecentServers(run.cluster, self.settings.live_watch)
-        self.settings.sample_listeners.append(partial(self._guarded, self._servers.add))
+        self._watching = self.features.get(WatchesCluster)
+        self._exit_watch = self.features.get(ExitWatch)
+        self._servers = RecentServers(run.cluster, self._watching.live_watch)
         self._findings: list[Finding] = []
         self._more_findings = 0
         self._crashes: set[object] = set()  # those that are counted
@@ -65,8 +73,7 @@ class Live(Feature):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        watch = self.settings.live_watch
-        self._keys = self.settings.watched_keys or sorted(set(self.run.workload.keys()))
+        watch = self._watching.live_watch
         with watch.listening(partial(self._guarded, self._servers.on_change)) if watch else contextlib.nullcontext():
             yield
         self._guarded(self._write)  # it shows the healed faults while the cluster is released
@@ -78,6 +85,9 @@ class Live(Feature):
         self._guarded(self._faults.observe if op.process == NEMESIS else self._load.observe, op)
         if op.process == NEMESIS:
             self._hurry()
+
+    def on_sample(self, sample: Sample) -> None:
+        self._guarded(self._servers.add, sample)
 
     def on_anomaly(self, anomaly: Anomaly) -> None:
         if len(self._findings) >= MOST_FINDINGS:
@@ -121,12 +131,12 @@ class Live(Feature):
     def _write(self) -> None:
         if self._clock:
             snapshot = self._snapshot(self._clock.now())
-            for amend in self.settings.live_parts:
-                snapshot = amend(snapshot)
+            for feature in self.run.joined(AmendsSnapshots):
+                snapshot = feature.amend_snapshot(snapshot)
             write_snapshot(self._folder, snapshot)
 
     def _snapshot(self, now: int) -> Snapshot:
-        run, spec, settings = self.run, self.spec, self.settings
+        run, spec = self.run, self.spec
         load, writes = self._load.window(self._recorded_until)
         active = run.nemesis.in_force() if run.nemesis else []
         faults = self._faults.shown(now, active)
@@ -134,7 +144,7 @@ class Live(Feature):
             if fault.kind == DISASTER:
                 self._struck |= dict.fromkeys(fault.nodes, "killed" if fault.end is None else "")
         self._judge_exits(now)
-        checked_until = settings.checked_until_ns
+        checked_until = self.features.get(FailFast).judged_until_ns
         return Snapshot(
             written_at=machine_clock.time(),
             title=_public(spec.name or _title(spec, run.workload.name)),
@@ -142,17 +152,17 @@ class Live(Feature):
             now=now / SECOND,
             speed=spec.speed if run.cluster.deterministic else 1.0,
             limit=None if spec.drill or spec.extends else spec.time_limit_s,  # these end when they have seen enough
-            rate=settings.rate.at(now),
+            rate=run.rate.at(now),
             rate_of="payments" if self.spec.payments else "operations",
             pd=list(run.cluster.pd_addresses),
             checked_until=None if checked_until is None else checked_until / SECOND,
             too_little=self._too_little(now),
             totals=dict(self._load.totals),
-            nodes=self._servers.nodes(active, settings.exits, self._struck),
+            nodes=self._servers.nodes(active, self._exit_watch.exits, self._struck),
             faults=faults,
             marks=sorted([*self._servers.marks(now), *self._exit_marks(now)], key=lambda mark: mark.time),
             load=load,
-            regions=self._servers.regions(writes, self._split_keys, self._keys),
+            regions=self._servers.regions(writes, self._split_keys, self._watching.keys),
             more_regions=len(self._split_keys) + 1 - len(writes) if writes else 0,
             series=self._servers.series(now),
             findings=list(self._findings),
@@ -160,14 +170,17 @@ class Live(Feature):
         )
 
     def _judge_exits(self, now: int) -> None:
-        for anomaly in self._faults.anomalies(self.settings.exits, now):
+        for anomaly in self._faults.anomalies(self._exit_watch.exits, now):
             if (key := (anomaly.about.node, anomaly.end_ns)) not in self._crashes:
                 self._crashes.add(key)
                 self.on_anomaly(anomaly)
 
     def _exit_marks(self, now: int) -> list[Mark]:
-        recent = [each for each in self.settings.exits[-_MOST_EXITS:] if each.time >= now - WINDOW_S * SECOND]
-        return [Mark(max(each.time, 0) / SECOND, "exit", _public(each.describe()), each.node) for each in recent]
+        return [
+            Mark(max(server_exit.time, 0) / SECOND, "exit", _public(server_exit.describe()), server_exit.node)
+            for server_exit in self._exit_watch.exits[-_MOST_EXITS:]
+            if server_exit.time >= now - WINDOW_S * SECOND
+        ]
 
     def _too_little(self, now: int) -> str:
         """Return what the checker of coverage would say of the number of operations so far."""

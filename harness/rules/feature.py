@@ -18,7 +18,8 @@ from quorumquake.harness.core.interfaces import CheckContext, Workload
 from quorumquake.harness.core.record import BinaryRecord
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.feature import BackgroundTask, CheckCase, ServerNeeds, StopMode
+from quorumquake.harness.feature import BackgroundTask, CheckCase, ServerNeeds, Stage, StopMode
+from quorumquake.harness.features.library_blame import LibraryBlame
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.message_record import MessageRecord
@@ -38,6 +39,8 @@ _PAUSE_FACTOR: Final = 5  # times the duration of the last check is added, becau
 class BrokenRules(AdvisoryCheck):
     """Sets ``Results.rules``. The relay writes its record; see ``message_recording.py``."""
 
+    stage = Stage.LAST_WORD
+    after = (LibraryBlame,)  # whose excuses are only for anomalies of the history
     record = BinaryRecord(MESSAGES)
     switch = "record-messages"
     name = RULE_CHECKER

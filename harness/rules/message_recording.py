@@ -12,6 +12,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock, RealClock
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.rare_hooks import LimitsSafePoint
 from quorumquake.harness.history.epoch_folder import EpochFolder, prune_files
 from quorumquake.harness.history.message_file import ANY_SAFE_POINT
 from quorumquake.harness.history.run_folder import MESSAGES
@@ -21,11 +22,13 @@ from quorumquake.workloads.parts.registry import traits_of
 UPKEEP_S: Final = 2.0
 
 
-class MessageRecording(Feature):
+class MessageRecording(Feature, LimitsSafePoint):
     """Records from the relay's start to the last operation, and gives each epoch its own file.
 
     It ignores errors of the disk, because the reader detects every missing message.
     """
+
+    after = (LimitsSafePoint,)  # it records the safe point that they have left
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:

@@ -17,7 +17,8 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Settings
+from quorumquake.harness.feature import Features
+from quorumquake.harness.feature.services import TunesElections
 from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.run.fault_selection import opening_of
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
@@ -40,6 +41,7 @@ from quorumquake.nemesis.schedule import (
     thinned,
     tightened,
 )
+from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.step_checks import require_listed_nodes
 from quorumquake.nemesis.waits import require_visible
@@ -65,11 +67,13 @@ def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selec
 
 
 def make_schedule(
-    options: RunOptions, choice: FaultChoice, selection: Selection, topology: Topology, settings: Settings
+    options: RunOptions, choice: FaultChoice, selection: Selection, topology: Topology, features: Features
 ) -> Schedule:
     """Return the faults that a scenario names, or draw them."""
     if options.faults is None:
-        draw = partial(_draw_faults, options=options, choice=choice, topology=topology, settings=settings)
+        tuner = features.find(TunesElections)
+        elections = tuner.election_times if tuner else None
+        draw = partial(_draw_faults, options=options, choice=choice, topology=topology, elections=elections)
         if OUTAGE in names_of(selection.kinds):
             streams = Streams(options.seed).below("nemesis")
             return draw_with_outages(selection.kinds, topology, streams, options.time_limit_ns, draw)
@@ -93,7 +97,7 @@ def _draw_faults(
     options: RunOptions,
     choice: FaultChoice,
     topology: Topology,
-    settings: Settings,
+    elections: ElectionTimes | None,
 ) -> Schedule:
     streams = Streams(options.seed).below("nemesis")
     schedule = draw_schedule(
@@ -103,7 +107,7 @@ def _draw_faults(
         interval_ns=options.interval_ns,
         limit_ns=limit_ns,
         calm_start=options.simulated,
-        elections=settings.elections,
+        elections=elections,
         calm_end_ns=short_run_calm_ns(limit_ns) if choice.left_out else 0,
         opening=opening_of(choice),
     )

@@ -13,7 +13,6 @@ from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Settings
 from quorumquake.harness.history.fault_table import OUTAGE, needs_disks, nemesis_row
 from quorumquake.harness.run.clusters import (
     offer_of,
@@ -89,7 +88,7 @@ def keeping_disks(options: RunOptions, choice: FaultChoice) -> RunOptions:
 
 
 def fit_faults(
-    options: RunOptions, choice: FaultChoice, cluster: Cluster, settings: Settings
+    options: RunOptions, choice: FaultChoice, cluster: Cluster, *, quick_elections: bool
 ) -> tuple[FaultChoice, Selection]:
     """Return the chosen nemeses for which a run has time, and the kinds of their faults that its cluster supports.
 
@@ -110,14 +109,14 @@ def fit_faults(
     for name in choice.wanted_additions:
         if name not in (*choice.nemesis, *choice.left_out):
             skipped[name] = why_unavailable(name, capabilities, cluster.nodes, _replicas(options))
-    choice = _within_time_limit(choice, options, settings)
+    choice = _within_time_limit(choice, options, quick_elections=quick_elections)
     kinds = selection.kinds
     if choice.left_out or choice.removed:
         kinds = tuple(kind for kind in kinds if names_of([kind])[0] in choice.nemesis)
     return choice, msgspec.structs.replace(selection, kinds=kinds, skipped=skipped)
 
 
-def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Settings) -> FaultChoice:
+def _within_time_limit(choice: FaultChoice, options: RunOptions, *, quick_elections: bool) -> FaultChoice:
     """Leave out the expendable nemeses for which the run has no time. A stored run or a scenario keeps its choice."""
     if not choice.unnamed or choice.left_out or options.faults is not None:
         return choice
@@ -128,7 +127,7 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
         [name for name in choice.unnamed if not (choice.has_opening and name in ALWAYS_KEPT)],
         Streams(options.seed)("left out"),
         limit_ns=options.time_limit_ns - round(taken_s * SECOND),
-        election_ns=QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS,
+        election_ns=QUICK_ELECTION_NS if quick_elections else ELECTION_NS,
         preferred=names_of(opening_of(choice)),
     )
     kept = tuple(name for name in choice.nemesis if name not in left_out)

@@ -13,7 +13,7 @@ from typing import Any, Final, Self
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.rare_hooks import SavesEvidence
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
@@ -74,14 +74,12 @@ class HeldCluster:
         elif may_raise and usual == signal.SIG_DFL:  # it would end the process, and leave the containers
             raise KeyboardInterrupt
 
-    def save_evidence(self, features: Sequence[Feature], results: Results, history: History) -> None:
+    def save_evidence(self, features: Sequence[SavesEvidence], results: Results, history: History) -> None:
         """Call ``after_check`` of the features, then keep the data of an invalid run. A failure is only recorded."""
         self._may_raise = False
         if not self._cluster.pd_addresses:
             return
         for feature in features:
-            if type(feature).after_check is Feature.after_check:
-                continue
             try:
                 self._cluster.run(self._limited(feature.after_check(results, history)))
             except Exception as error:  # noqa: BLE001 (evidence never changes a verdict)

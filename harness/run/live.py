@@ -27,7 +27,16 @@ from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND, Clock, Since
 from quorumquake.harness.core.user_errors import explain
-from quorumquake.harness.feature import Feature, Observer, Run, RunState, StopMode, wrapped_store
+from quorumquake.harness.feature import Feature, Run, RunState, StopMode, wrapped_store
+from quorumquake.harness.feature.rare_hooks import (
+    Observer,
+    ObservesEpochs,
+    OpensRecorder,
+    PreparesCluster,
+    ProvesStalls,
+    TakesSignals,
+)
+from quorumquake.harness.feature.services import collects_garbage
 from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
@@ -59,6 +68,7 @@ class LiveRun:
         interrupted: whether the user stopped it.
         failure: the error that stopped it.
         features: those that take part in it.
+        joined: see ``Run.joined``.
         warnings: sentences for the results.
         attachments: see ``Run.writer``.
         scenario: see ``Run.save_scenario``.
@@ -80,8 +90,8 @@ class LiveRun:
         self.scenario: Scenario | None = None
         self._stop = StopRequest(
             patient=not cluster.deterministic,
-            is_taken=lambda: any(each.take_signal() for each in self.features),
-            proof=lambda: next(filter(None, (each.proof_in_work() for each in self.features)), ""),
+            is_taken=lambda: any(feature.take_signal() for feature in self.joined(TakesSignals)),
+            proof=lambda: "".join(feature.proof_in_work() for feature in self.joined(ProvesStalls)),
         )
         features = features_of(spec)
         self._wrappers = features.having(Feature.wrap_store)
@@ -89,17 +99,18 @@ class LiveRun:
         self._marks = contextlib.AsyncExitStack()
         if cluster.pd_addresses or facilities_of(cluster).recipe:  # a client can hang, crash or be killed
             assert folder is not None
-            self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
+            self._pool = _make_pool(plan, folder, self._wrappers, collects_garbage(features))
         self._state = RunState(got_signal=lambda: self._stop.requested, save_scenario=self._save_scenario)
         self.warnings = self._state.warnings
         self.attachments = self._state.attachments
         self._run = Run(features, cluster, workload, plan.schedule, folder, watcher, self._pool, self._state)
+        self.joined = self._run.joined
         self.features = self._state.joined = features.join(self._run)
-        self._observers = [each.observe for each in features.having(Feature.observe) if each in self.features]
+        self._observers = [feature.observe for feature in features.having(Feature.observe) if feature in self.features]
         self._journal = None if folder is None else Journal(folder.journal)
         self._sequenced_until = 0  # with client processes, the history is complete until this time
         self.recorder = self._open_recorder(plan)
-        nemesis_ops = {name: perform for each in self.features for name, perform in each.nemesis_ops().items()}
+        nemesis_ops = {name: perform for feature in self.features for name, perform in feature.nemesis_ops().items()}
         has_faults = plan.selection.kinds or plan.schedule.drill or spec.keeps_times
         if has_faults or nemesis_ops or isinstance(workload, Inspects):
             self._state.nemesis = NemesisClient(
@@ -245,12 +256,12 @@ class LiveRun:
             await self._cluster.start(splits, step)
         except RegionsNotReady:
             clock, _ = self._start_clock()
-            for feature in self._run.features.each:
+            for feature in self._run.features.all(ProvesStalls):
                 await feature.judge_start(clock, self.recorder.record)
             raise
         if self._spec.uses_library:
             require_modes(self._cluster.describe(), required_modes(self._run.features, self._workload))
-        for feature in self.features:
+        for feature in self.joined(PreparesCluster):
             await feature.before_set_up(splits)
         step("starting the client processes")
         facilities = facilities_of(self._cluster)
@@ -302,7 +313,7 @@ class LiveRun:
         """Let the watcher and the features do their periodic work, and return whether the run must end now."""
         # Without client processes there is no sequencer, and each entry is recorded at once.
         recorded_until = clock.now() if self._pool is None else self._sequenced_until
-        self._run.features.settings.rate.advance(recorded_until)
+        self._run.rate.advance(recorded_until)
         self._watcher.tick()
         for feature in self.features:
             feature.tick(recorded_until)
@@ -325,11 +336,9 @@ class LiveRun:
     def _open_recorder(self, plan: Plan) -> MemoryRecorder | EpochRecorder:
         """Open the recorder of the first feature that has one, or else the usual recorder."""
         folder = self._folder
-        if folder is not None:
+        if folder is not None and (openers := self.joined(OpensRecorder)):
             rewrite_spec = partial(write_spec, folder, plan.spec, plan.cluster, plan.trace_seed)
-            for feature in self.features:
-                if recorder := feature.open_recorder(self._observe, self._epoch_observer, rewrite_spec):
-                    return recorder
+            return openers[0].open_recorder(self._observe, self._epoch_observer, rewrite_spec)
         encoder = self._workload.encoder()
         observe = _each_of([self._epoch_observer(0), self._observe])
         if folder is None:
@@ -337,7 +346,8 @@ class LiveRun:
         return Recorder(folder.history, folder.columns, encoder, observe)
 
     def _epoch_observer(self, epoch: int) -> Observer:
-        return _each_of([observer for feature in self.features if (observer := feature.epoch_observer(epoch))])
+        observers = (feature.epoch_observer(epoch) for feature in self.joined(ObservesEpochs))
+        return _each_of([observer for observer in observers if observer])
 
     def _observe(self, op: Op) -> None:
         if self.recorder.ops == 1 and self._folder is not None:
@@ -352,16 +362,16 @@ class LiveRun:
 
 def _each_of(observers: Sequence[Observer]) -> Observer:
     def observe(op: Op) -> None:
-        for each in observers:
-            each(op)
+        for observer in observers:
+            observer(op)
 
     return observe
 
 
-def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], collects_garbage: bool) -> WorkerPool:
+def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], features_collect: bool) -> WorkerPool:
     spec = plan.spec
     choice = plan.spec.cluster_choice
-    collects = collects_garbage or COLLECT_GARBAGE in traits_of(plan.workload).needs
+    collects = features_collect or COLLECT_GARBAGE in traits_of(plan.workload).needs
     others_may_collect = choice.real_tikv and not choice.new_servers and not collects
     return WorkerPool(
         plan.workload,

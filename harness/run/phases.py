@@ -45,7 +45,7 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
         return generator
 
     load = wrapped("load", run.workload.generator())
-    rate = LoadRate(spec.rate) if spec.payments else run.features.settings.rate  # payments keep their own pace
+    rate = LoadRate(spec.rate) if spec.payments else run.rate  # payments keep their own pace
     paced = _paced(load, rate, "rate") if spec.operations is None else clients(written(spec.operations))
     main = time_limit(wrapped("paced load", paced), limit_ns)
     if nemesis is not None:

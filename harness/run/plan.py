@@ -36,6 +36,8 @@ from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import AddedFaults
+from quorumquake.harness.feature.rare_hooks import AddsWorkloads
+from quorumquake.harness.feature.services import TunesElections, counts_modes
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
@@ -114,22 +116,22 @@ def plan_run(spec: RunSpec) -> Plan:
     pipelining.check_options(spec, traits.usual_locks)
     if spec.uses_library:
         require_access(spec.used_library, Access.of(spec))
-    cluster = make_cluster(spec, quick_elections=features.settings.has_quick_elections, system=system)
+    quick_elections = any(feature.has_quick_elections for feature in features.all(TunesElections))
+    cluster = make_cluster(spec, quick_elections=quick_elections, system=system)
     _require_support(spec, workload, cluster.capabilities())
     spec = system.identify(spec, workload)
     set_modes(workload, spec)
 
-    faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, features.settings)
+    faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, quick_elections=quick_elections)
     topology = topology_of(spec, cluster, workload, selection)
-    schedule = make_schedule(spec, faults, selection, topology, features.settings)
+    schedule = make_schedule(spec, faults, selection, topology, features)
     prepare_cluster(schedule, cluster)
     notes = notes_on_faults(spec, schedule, topology)
     if hosts := facilities_of(cluster).hosts:
-        later = selection.kinds if features.settings.has_ordered_faults else ()
+        later = selection.kinds if spec.has_ordered_faults else ()
         schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id), later)
     for feature in features.each:
-        feature.meet_cluster(cluster)
-        schedule = feature.wrap_schedule(schedule, topology)
+        schedule = feature.wrap_schedule(schedule, topology, cluster)
     if schedule.drill:
         prepare_for_drill(schedule.drill, cluster, Keyspace(workload.name, run_id))
         notes += schedule.drill.notes
@@ -192,7 +194,7 @@ def unused_modes(spec: RunSpec) -> str:
     """Return a hint that names the ways to commit and read that a run on TiKV did not use; empty if none is due."""
     if not spec.uses_library or spec.operations is not None:
         return ""
-    if features_of(spec).settings.counts_modes and not spec.added_commits:  # its results say what it has missed
+    if counts_modes(features_of(spec)) and not spec.added_commits:  # its results say what it has missed
         return ""
     modes = Modes.of(spec)
     asked: dict[str, int] = dict.fromkeys((*modes.commit, *modes.read_from), 1)
@@ -227,7 +229,8 @@ def defaults_of(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
 
 def added_workloads(given: Mapping[str, Any]) -> list[str]:
     """Return the workloads that the features add to a gate or to ``guarantees`` with these options."""
-    return [workload for feature in FEATURES for workload in feature.added_workloads(given)]
+    adding = (feature for feature in FEATURES if issubclass(feature, AddsWorkloads))
+    return [workload for feature in adding for workload in feature.added_workloads(given)]
 
 
 def spec_of(

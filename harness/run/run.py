@@ -28,6 +28,7 @@ from quorumquake.harness.core.errors import (
 )
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.feature.rare_hooks import SavesEvidence
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
@@ -93,7 +94,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
 
         watcher.say(CHECKING)
         results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
-        held.save_evidence(live.features, results, history)
+        held.save_evidence(live.joined(SavesEvidence), results, history)
     results.warnings += live.warnings
 
     failures = [live.failure, held.failure, faults_left(plan.spec, folder)]

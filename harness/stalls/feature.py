@@ -21,7 +21,9 @@ from quorumquake.harness.core.generators import at_times, observed, on_nemesis, 
 from quorumquake.harness.core.interfaces import Checker, Generator, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import BackgroundTask, CheckCase, Features, NemesisOps, Phase, Stage
+from quorumquake.harness.feature.rare_hooks import LimitsSafePoint, OpensRecorder, PreparesCluster, ProvesStalls
+from quorumquake.harness.feature.services import KeepsColdKeys, NeedsSettling, TimesLoad, needs_settling
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
@@ -47,20 +49,22 @@ lazy from quorumquake.cluster.tikv.clients.client_go import build
 lazy from quorumquake.harness.workers.own_client import own_clients, own_probes
 
 
-class Stalls(RecordedCheck):
+class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, LimitsSafePoint):
     """The check for stalls. ``settle`` follows the final reads, so these reads still meet what the faults have left.
 
     If the probes themselves fail, the run goes on without them. The verdict is then unknown.
     """
 
+    stage = Stage.OPERATIONS
+    after = (OpensRecorder, KeepsColdKeys)  # these add to the final phase, and ``settle`` needs no open transaction
     record = PROBES
     switch = "probes"
     judges_in_progress = True
     _is_omitted = False
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.settles |= watches(spec) or needs_setup(spec.nemesis, Setup.SETTLING)
+    def __init__(self, features: Features) -> None:
+        super().__init__(features)
+        self.needs_settling = watches(self.spec) or needs_setup(self.spec.nemesis, Setup.SETTLING)
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -92,16 +96,16 @@ class Stalls(RecordedCheck):
     # The run.
 
     def join(self) -> bool:
-        return (self.settings.settles or self._settles_by_default()) and self._prepare()
+        return (needs_settling(self.features) or self._settles_by_default()) and self._prepare()
 
     def _settles_by_default(self) -> bool:
         """Return whether the new servers must recover from all faults of the run. A drill measures that itself."""
         is_promised = not any(NEMESES[name].beyond_assumptions for name in self.spec.nemesis)
-        return is_promised and not self.settings.is_timed
+        return is_promised and not self.features.find(TimesLoad)
 
     async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
         """Omit the default probes if a store is too old, because the guarantees of its replicas are unknown."""
-        if not self.settings.settles and releases.older_store(self.run.cluster.describe(), releases.OLDEST):
+        if not needs_settling(self.features) and releases.older_store(self.run.cluster.describe(), releases.OLDEST):
             self._is_omitted = True
             self.run.warn("this release is too old for the check for stalls")
 
@@ -178,7 +182,9 @@ class Stalls(RecordedCheck):
         return self._watch(self._prober) if watches(self.spec) else None
 
     async def _watch(self, prober: Prober) -> None:
-        watch = Watch(prober, self._keys, prefix_of(self.run.workload), self.settings.lone_key, self._is_under_fault)
+        cold = self.features.find(KeepsColdKeys)
+        lone_key = cold.lone_key if cold else None
+        watch = Watch(prober, self._keys, prefix_of(self.run.workload), lone_key, self._is_under_fault)
         async with self._watching:
             with self._noting_failure():
                 while not self._is_settling:
@@ -219,7 +225,7 @@ class Stalls(RecordedCheck):
 
     async def _settle(self, op: Op, *, has_run: bool = True) -> Op:
         self._is_settling = True
-        if not self.settings.settles and (down := _down_for_good(self.run.folder)):
+        if not needs_settling(self.features) and (down := _down_for_good(self.run.folder)):
             self._failure = f"{down[0]} had ended, and did not start again"
             return op.replace(error=self._failure)
         async with self._watching, contextlib.AsyncExitStack() as stack:
@@ -261,7 +267,7 @@ class Stalls(RecordedCheck):
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         """Replace the unknown verdicts by a warning if only the default chose the probes, and a server was gone."""
-        if self.settings.settles or SETTLE not in case.history.f_names or not _down_for_good(case.folder):
+        if needs_settling(self.features) or SETTLE not in case.history.f_names or not _down_for_good(case.folder):
             return results
         if failure := next((op.error for op in case.history.nemesis_ops() if op.f == SETTLE and op.error), None):
             own = (NAME, settling.NAME)

@@ -36,7 +36,7 @@ def creates_cluster(spec: RunSpec) -> bool:
 def show_live(run: Run, stalls: Iterable[Anomaly]) -> None:
     """Show proved stalls on the live page, unless the final check may accept them. A page must not stop a run."""
     spec = run.features.spec
-    if spec.live and not spec.fail_fast and not run.features.settings.accepts_anomalies:
+    if spec.live and not spec.fail_fast and not spec.accepted:
         for stall in stalls:
             run.share_anomaly(stall)
 

@@ -13,7 +13,9 @@ from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Checker, Generator
 from quorumquake.harness.core.op import NEMESIS, OK, Op
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.feature import CheckCase, Phase
+from quorumquake.harness.feature import CheckCase, Phase, WatchesCluster
+from quorumquake.harness.feature.rare_hooks import ProvesStalls
+from quorumquake.harness.feature.services import AmendsSnapshots
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.drill.disasters import disaster_among
 from quorumquake.harness.records.live import Snapshot
@@ -23,9 +25,10 @@ from quorumquake.harness.stalls.elections import Elections, Surroundings
 from quorumquake.harness.stalls.surroundings import FaultWatch, creates_cluster, show_live, watches
 
 
-class Takeovers(RecordedCheck):
+class Takeovers(RecordedCheck, AmendsSnapshots):
     """Records and judges the majorities that elect no leader. A disaster leaves none, or has promises of its own."""
 
+    after = (WatchesCluster, ProvesStalls)
     record = TAKEOVERS
 
     @staticmethod
@@ -35,12 +38,12 @@ class Takeovers(RecordedCheck):
     # The run.
 
     def join(self) -> bool:
+        watching = self.features.get(WatchesCluster)
         # Further polls of the watch of the steps would change the history of a simulated lab.
-        self._watch = (self.spec.has_ordered_faults and self.settings.live_watch) or self.run.watch
+        self._watch = (self.spec.has_ordered_faults and watching.live_watch) or watching.watch
         self._faults = FaultWatch()
         self._successes = 0
         self._vacancies: dict[tuple[int, int], Vacancy] = {}
-        self.settings.live_parts.append(self._with_doubt)
         return self._watch is not None
 
     @contextlib.asynccontextmanager
@@ -77,7 +80,7 @@ class Takeovers(RecordedCheck):
         if not (before and before.is_proved) and not watches(self.spec):  # the probes show the same stall
             show_live(self.run, found_in([vacancy], ()).anomalies)
 
-    def _with_doubt(self, snapshot: Snapshot) -> Snapshot:
+    def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
         has_stall = any(vacancy.is_proved for vacancy in self._vacancies.values())
         doubt = why_undecided(self._vacancies.values(), is_drill=not self.spec.has_ordered_faults)
         return replace(snapshot, too_little="" if has_stall else doubt or snapshot.too_little)

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final, cast
 
 from quorumquake.checkers.storm.checker import StormChecker
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import Cluster, Evidence
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
 from quorumquake.cluster.facilities import facilities_of
@@ -20,7 +20,9 @@ from quorumquake.harness.core.op import INFO, NEMESIS, STORM, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
-from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Stage
+from quorumquake.harness.feature.rare_hooks import LimitsSafePoint
+from quorumquake.harness.feature.services import NeedsSettling
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.stalls.probes import End
@@ -44,18 +46,15 @@ _POLL_S: Final = 0.2
 _NEMESES: Final = nemeses_where(lambda row: row.fits_storm)
 
 
-class StormRanges(RecordedCheck):
+class StormRanges(RecordedCheck, NeedsSettling, LimitsSafePoint):
     """Runs all ranges as one operation of the nemesis, so the probes excuse what their faults cause.
 
     No other fault starts while a range is parked. If one stays parked for the bound, the main phase ends, and the
     operation ``settle`` judges all suspects without any fault.
     """
 
+    stage = Stage.MAIN_PHASE
     record = STORM_RECORD
-
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.settles = True
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -102,7 +101,7 @@ class StormRanges(RecordedCheck):
         assert self.spec.docker is not None
         return replicas_of(self.spec.docker)
 
-    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
+    def wrap_schedule(self, schedule: Schedule, topology: Topology, cluster: Cluster) -> Schedule:
         if self.spec.faults is not None:
             return schedule
         return storm_schedule(schedule, topology.stores, Streams(self.spec.seed)(STORM, "faults"))

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.run.upgrade import upgrade_steps
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import Cluster, Evidence
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -16,7 +16,8 @@ from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, 
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Stage
+from quorumquake.harness.feature.services import TimesLoad, UpgradesServers
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.upgrade.steps import BETWEEN_NS, STEP_NS, RollingUpgrade, UpgradeGenerator
@@ -28,27 +29,25 @@ FAILED: Final = "upgrade-failed"
 _CHECK_NS: Final = 5 * SECOND  # between two checks whether the last step is over
 
 
-class Upgrade(Feature):
+class Upgrade(Feature, UpgradesServers):
     """Upgrades the nodes one by one. The main phase goes on until all are upgraded, for at most twice the time limit.
 
     The time of the steps does not count, because a store may wait for minutes until its leaders have moved.
     """
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        settings.why_no_epochs = settings.why_no_epochs or "the steps of an upgrade are measured on one history"
+    stage = Stage.MAIN_PHASE
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
         return bool(spec.upgrade_to and spec.docker)
 
     def refuse(self, workload: Workload) -> None:
-        if self.settings.has_ordered_faults:
+        if self.spec.has_ordered_faults:
             raise UsageError("--upgrade-to plans its own faults, so it does not work in a lab")
 
-    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
+    def wrap_schedule(self, schedule: Schedule, topology: Topology, cluster: Cluster) -> Schedule:
         """Spread the steps evenly over the main phase. Raises UsageError if that phase is too short."""
-        if self.settings.is_timed:  # the drill says when
+        if self.features.find(TimesLoad):  # the drill orders the steps
             return schedule
         count = len(topology.servers)
         limit_ns = self.spec.time_limit_ns
@@ -67,10 +66,9 @@ class Upgrade(Feature):
         if upgrades is None:
             raise UsageError("--upgrade-to needs --cluster docker")
         self._upgrade = RollingUpgrade(Topology.of(cluster.nodes, (), ()), upgrades)
-        self.settings.next_upgrade_step = self._next_step
-        return self.run.schedule.upgrade is not None or self.settings.is_timed
+        return self.run.schedule.upgrade is not None or self.features.find(TimesLoad) is not None
 
-    def _next_step(self, step_id: int) -> Op:
+    def next_step(self, step_id: int) -> Op:
         return self._upgrade.next_step(step_id, self.run.cluster.faults.pd_leader(), *self.spec.releases)
 
     def nemesis_ops(self) -> NemesisOps:
@@ -78,7 +76,7 @@ class Upgrade(Feature):
 
     async def _carry_out_step(self, op: Op) -> Op:
         done = await carry_out(op, self._upgrade.perform(op.value["node"], self.run.cluster.faults), _why_not)
-        if self.settings.is_timed:  # there is no ``UpgradeGenerator`` to do this
+        if self.features.find(TimesLoad):  # there is no ``UpgradeGenerator`` to do this
             self._upgrade.record(done)
         return done
 

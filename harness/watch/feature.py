@@ -9,7 +9,8 @@ from quorumquake.cluster.api.evictions import Evictions
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.time import SECOND, Clock
-from quorumquake.harness.feature import BackgroundTask, Feature, StopMode
+from quorumquake.harness.feature import BackgroundTask, Feature, Stage, StopMode, WatchesCluster
+from quorumquake.harness.feature.services import ChoosesWatchedKeys, FollowsSamples
 from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.series import SERIES, Sample
 from quorumquake.harness.watch.beginning import warnings_at_start
@@ -20,25 +21,28 @@ lazy from quorumquake.harness.watch.sampler import Sampler
 _LIVE_NS: Final = SECOND // 2  # between two looks at a simulated cluster
 
 
-class Watching(Feature):
-    """Sets ``Run.watch`` if the cluster has a lookout. No poll affects the history of a simulation."""
+class Watching(Feature, WatchesCluster):
+    """Provides ``Run.watch`` if the cluster has a lookout. No poll affects the history of a simulation."""
+
+    stage = Stage.WATCH
 
     def join(self) -> bool:
         has_lookout = facilities_of(self.run.cluster).lookout is not None
-        self._watch = self.settings.watch = ClusterWatch() if has_lookout else None
+        self._watch = self.watch = ClusterWatch() if has_lookout else None
         self._live_watch: ClusterWatch | None = None
         if self._watch and self.spec.live:
             # In a simulation, further polls of the same watch would move the moments at which steps see a state.
             is_apart = self.run.cluster.deterministic
-            self._live_watch = self.settings.live_watch = ClusterWatch() if is_apart else self._watch
+            self._live_watch = self.live_watch = ClusterWatch() if is_apart else self._watch
         return has_lookout or self.run.folder is not None
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
         run, choice = self.run, self.spec.cluster_choice
+        chooser = self.features.find(ChoosesWatchedKeys)
+        keys = self.keys = (chooser and chooser.watched_keys()) or sorted(set(run.workload.keys()))
         async with contextlib.AsyncExitStack() as stack:
             if self._watch and (open_lookout := facilities_of(run.cluster).lookout):
-                keys = self.settings.watched_keys or sorted(set(run.workload.keys()))
                 self._watch.open(open_lookout(keys), len(keys))
                 stack.push_async_callback(self._watch.lookout.close)
                 if self._live_watch and self._live_watch is not self._watch:
@@ -95,13 +99,13 @@ class Watching(Feature):
         with contextlib.suppress(Exception):  # the live page then shows the age of its values
             async with watch.closely() if watch is self._watch else contextlib.nullcontext():
                 while True:
-                    await watch.refresh()  # it does nothing within ``closely``, which would slow a simulation
+                    await watch.refresh()  # a simulation polls only here, because fast polling would slow it
                     await clock.sleep_until(clock.now() + _LIVE_NS)
 
     def _add_sample(self, sample: Sample) -> None:
         assert self.run.folder is not None
-        for listener in self.settings.sample_listeners:
-            listener(sample)
+        for feature in self.run.joined(FollowsSamples):
+            feature.on_sample(sample)
         SERIES.append(self.run.folder, [sample])
 
     async def _warn_of_failure(self, follow: Callable[[], Awaitable[None]], clock: Clock) -> None:

@@ -20,7 +20,7 @@ async def own_clients(run: Run) -> AsyncIterator[GoStores]:
     """Yield the clients of a new process of client-go, which shares the log and the trace of the run's clients."""
     assert run.folder is not None
     access = _access_of(run)
-    options = [f"-trace={run.folder.requests}"] if run.features.settings.traces_requests else []
+    options = [f"-trace={run.folder.requests}"] if run.workers and run.workers.traces_requests else []
     # In a thread, because it may build the program.
     stores = await asyncio.to_thread(GoStores, run.cluster.pd_addresses, access=access, trace_options=options)
     with run.folder.clients.open("ab") as stores.log:

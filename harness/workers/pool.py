@@ -135,6 +135,11 @@ class WorkerPool:
         """Let the clients append their requests to this file. Call it before ``start``."""
         self._job = msgspec.structs.replace(self._job, trace=str(path.absolute()))
 
+    @property
+    def traces_requests(self) -> bool:
+        """Whether ``trace_requests`` was called."""
+        return bool(self._job.trace)
+
     def warm_up(self, addresses: tuple[str, ...], routes: Sequence[str], access: Access) -> None:
         """Let the fork server import its modules while the cluster starts. ``start`` keeps it if nothing changes.
 

@@ -20,6 +20,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.deep.padding import PaddedStore, Padding
+from quorumquake.harness.feature.services import collects_garbage
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
@@ -198,7 +199,7 @@ def test_the_probe_makes_only_a_raw_call_and_knows_the_wrong_api_version(version
 
 def test_a_deep_run_pads_the_values_and_collects_no_garbage():
     spec = make_spec("raw", deep=True, **IN_DOCKER)
-    assert (spec.padded_to, features_of(spec).settings.collects_garbage) == ("mixed", False)
+    assert (spec.padded_to, collects_garbage(features_of(spec))) == ("mixed", False)
 
 
 @pytest.mark.parametrize(("version", "keyspace"), [(None, ""), (1, ""), (2, "DEFAULT")])

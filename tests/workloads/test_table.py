@@ -20,7 +20,6 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.feature import Settings
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX, index_key, row_key, table_key_name
 from quorumquake.harness.records.table.selects import Part, Query, is_select
@@ -32,6 +31,7 @@ from quorumquake.workloads.parts.bank_record import AccountRecord, CorruptRecord
 from quorumquake.workloads.parts.table_client import RowCodec
 from quorumquake.workloads.parts.table_queries import Queries, for_replicas
 from quorumquake.workloads.table import Table
+from tests.harness.features.alone import unjoined
 from tests.support.properties import examples
 
 SMALL = {"accounts": 40, "total": 4000, "read_share": 40}
@@ -212,7 +212,7 @@ def test_after_a_wrong_select_no_model_is_said_to_hold(coins, holds):
 )
 def test_a_keyspace_gets_no_lookups_and_the_plan_says_so(options, has_lookups):
     spec = make_spec("table", **IN_DOCKER, **options)
-    feature, workload = TableReads(spec, Settings("")), Table(spec.workload_options, "run")
+    feature, workload = unjoined(TableReads, spec), Table(spec.workload_options, "run")
     feature.run = SimpleNamespace(cluster=SimpleNamespace(describe=dict), workload=workload)
 
     async def begin():
@@ -231,6 +231,6 @@ SAVED = {option.name: option.default for option in Table.OPTIONS if option.name 
     [({"lookups": "on"}, 0, "unknown"), ({"lookups": "on"}, 1, True), ({}, 0, True), (SAVED, 0, True)],
 )
 def test_a_run_is_unknown_without_the_lookups_that_the_user_named(given, judged, valid):
-    feature = TableReads(make_spec("table", given, **IN_DOCKER), Settings(""))
+    feature = unjoined(TableReads, make_spec("table", given, **IN_DOCKER))
     results = SimpleNamespace(verdicts=[Verdict("table", valid=True, details={"selects": {"lookup": judged}})])
     assert feature.amend(results, SimpleNamespace(is_whole=True)).verdicts[0].valid == valid

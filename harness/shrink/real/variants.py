@@ -157,7 +157,7 @@ def _schedule_with(kinds: Collection[str], plan: Plan) -> Schedule:
     spec = plan.spec
     selection = Selection(tuple(kind for kind in plan.selection.kinds if kind in kinds), plan.selection.aspects)
     topology = topology_of(spec, plan.cluster, plan.workload, selection)
-    schedule = make_schedule(spec, FaultChoice(spec.nemesis, None), selection, topology, features_of(spec).settings)
+    schedule = make_schedule(spec, FaultChoice(spec.nemesis, None), selection, topology, features_of(spec))
     if len(kinds) <= FEW_KINDS:
         return schedule
     # Many kinds at their full rate would let no client succeed.

@@ -1,6 +1,7 @@
 """Which keys get their records saved, and what a deep run does at its first anomaly."""
 
 import asyncio
+import dataclasses
 from types import SimpleNamespace
 
 import msgspec
@@ -17,6 +18,8 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.evidence import early_check
 from quorumquake.harness.evidence.feature import MOST_KEYS, MvccEvidence
 from quorumquake.harness.evidence.keys import AnomalyCase, KeyFinder
+from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.services import RaisesSafePoint
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import read_captures
@@ -83,6 +86,10 @@ def test_a_wrong_total_has_all_accounts_after_those_that_are_known(tmp_path):
     assert (keys[1].around, keys[1].ops) == ([TS + 2, TS + 3, TS + 1], [2, 0])
 
 
+class Collector(Feature, RaisesSafePoint):
+    collects_garbage = True
+
+
 @pytest.fixture
 def evidence(monkeypatch):
     """Return a function that makes the feature of a run that collects garbage, and whose PD is down."""
@@ -90,13 +97,12 @@ def evidence(monkeypatch):
     async def fail(*_):
         raise EnvironmentFailure("PD is down")
 
-    def make(folder, workload="bank"):
+    def make(folder, workload="bank", accepted=()):
         cluster = SimpleNamespace(pd_addresses=[])
         spec = make_spec(workload, cluster="pd://127.0.0.1:1", client="client-go")
-        feature = alone(MvccEvidence, spec, cluster=cluster, workload=workload_of(workload), folder=folder)
-        feature.settings.collects_garbage = True
-        feature.join()
-        return feature
+        spec = dataclasses.replace(spec, accepted=accepted)
+        parts = {"cluster": cluster, "workload": workload_of(workload), "folder": folder}
+        return alone(MvccEvidence, spec, beside=[Collector], **parts)
 
     monkeypatch.setattr(mvcc, "read_records", fail)
     monkeypatch.setattr(build, "is_built", lambda: True)
@@ -106,8 +112,7 @@ def evidence(monkeypatch):
 
 
 def test_the_safe_point_stops_only_for_an_anomaly_that_cannot_be_accepted(evidence, tmp_path):
-    feature = evidence(RunFolder(tmp_path))
-    feature.settings.explained = frozenset({"known"})
+    feature = evidence(RunFolder(tmp_path), accepted=(SimpleNamespace(anomaly="known"),))
     feature.on_anomaly(Anomaly("known", [], ""))
     assert feature.limit_safe_point(5) == 5
     feature.on_anomaly(Anomaly("new", [], ""))

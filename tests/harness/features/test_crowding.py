@@ -15,7 +15,6 @@ from quorumquake.harness.explore.rounds.deep_run import summarise_run
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.summary import code_of_search, why_blind
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
-from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.crowding import Crowding
 from quorumquake.harness.gate.limits import GateLimit, limited
 from quorumquake.harness.history.run_folder import RunFolder
@@ -26,6 +25,7 @@ from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.machine_load import Counters
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.checkers.stalls.test_stalls import HISTORY
+from tests.harness.features.alone import unjoined
 
 SATURATED = Sample(0, 5, idle=0)
 STALL = Anomaly("stalled-region", [], "region 4 did not serve", start_ns=100 * SECOND, end_ns=160 * SECOND)
@@ -89,7 +89,7 @@ def test_a_stall_on_a_calm_machine_and_wrong_data_stand_beside_an_excused_stall(
 
 
 def amended(folder):
-    feature = Crowding(spec_of("bank", {"cluster": "docker", "nemesis": ()}, {}), Settings(""))
+    feature = unjoined(Crowding, spec_of("bank", {"cluster": "docker", "nemesis": ()}, {}))
     results = Results(valid=False, exit_code=ExitCode.ANOMALY, verdicts=[invalid(STALL)])
     return feature.amend(results, SimpleNamespace(folder=folder))
 

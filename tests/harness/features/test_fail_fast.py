@@ -14,8 +14,9 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Settings, StopMode
+from quorumquake.harness.feature import StopMode
 from quorumquake.harness.features import fail_fast
+from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -24,7 +25,7 @@ from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.workers.sequencer import Sequencer
 from tests.harness.epochs.runs import Listener, Run
-from tests.harness.features.alone import alone
+from tests.harness.features.alone import alone, unjoined
 from tests.workloads.saboteurs import DropsWrites
 
 
@@ -55,7 +56,8 @@ class Broken:
 
 
 def following(checker, **state):
-    return alone(FailFast, make_spec("bank", fail_fast=True), workload=SimpleNamespace(streaming=checker), **state)
+    workload = SimpleNamespace(streaming=checker)
+    return alone(FailFast, make_spec("bank", fail_fast=True), workload=workload, beside=[ExitWatch], **state)
 
 
 def test_a_crashing_checker_does_not_stop_the_run():
@@ -134,7 +136,8 @@ def test_a_store_that_cannot_start_stops_the_run_once_that_is_an_anomaly(monkeyp
     monkeypatch.setattr(fail_fast, "Check", mock.Mock())
     monkeypatch.setattr(fail_fast, "has_certain_anomaly", lambda *_: is_certain)
     spec = make_spec("bank", fail_fast=True)
-    feature = fail_fast.FailFast(spec, Settings("", exits=[mock.Mock(is_hopeless=is_hopeless, node="kv1")]))
+    monkeypatch.setattr(ExitWatch, "exits", [mock.Mock(is_hopeless=is_hopeless, node="kv1")])
+    feature = unjoined(FailFast, spec, [ExitWatch])
     feature.run = mock.Mock(workload=plan_run(spec).workload)
     assert feature.join()
     feature.tick(fail_fast.CHECK_EVERY_NS)

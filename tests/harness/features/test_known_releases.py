@@ -14,7 +14,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.feature import CheckCase, Settings
+from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
@@ -26,6 +26,7 @@ from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run
+from tests.harness.features.alone import unjoined
 from tests.support.request_traces import write_trace
 
 pytestmark = pytest.mark.usefixtures("nonsense")
@@ -237,7 +238,7 @@ def amended(folder, results, ops=(), workload="bank", **options):
     case = CheckCase(
         History.from_ops(list(ops) or [Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), None, None, folder, None
     )
-    return Known(spec, Settings("")).amend(results, case)
+    return unjoined(Known, spec).amend(results, case)
 
 
 def verdict_with(name, message="", ops=()):

@@ -20,11 +20,11 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.deep.feature import Deep
 from quorumquake.harness.explore.rounds.deep_run import summarise_run
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
-from quorumquake.harness.feature import Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.leaks.feature import LeakWatch
 from quorumquake.harness.records.leaks import NO_GAUGE, USAGE, Reading
@@ -33,6 +33,7 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.reports.campaigns.many_runs import reported_phrase
 from quorumquake.reports.words.advisory import finding_sentence
+from tests.harness.features.alone import unjoined
 from tests.support.leaks import BOUNDS_MS, reading, record
 from tests.support.relabelled_runs import edit_json
 
@@ -49,7 +50,7 @@ def watched(folder, held_at, *, unsettled=(), bounds_ms=BOUNDS_MS, stop_at=999):
         return [reading for reading in both if nodes is None or reading.node in nodes]
 
     holdings = SimpleNamespace(bounds_ms=lambda: bounds_ms, read=read, usage=mock.AsyncMock(return_value=[]))
-    feature = LeakWatch(make_spec("bank"), Settings("", settles=True))
+    feature = unjoined(LeakWatch, make_spec("bank", deep=True), [Deep])
     feature.run = SimpleNamespace(
         cluster=SimpleNamespace(facilities=lambda: Facilities(holdings=holdings)),
         folder=RunFolder(folder),

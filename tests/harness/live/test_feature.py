@@ -12,7 +12,9 @@ from quorumquake.checkers.run.write_outages import ALL, writes_by_region
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.feature.services import AmendsSnapshots
 from quorumquake.harness.features import catalogue
+from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
@@ -118,10 +120,13 @@ def test_the_harness_own_reads_count_in_no_figure(tmp_path):
 
 @pytest.mark.long
 def test_a_crash_and_an_anomaly_show_at_once_and_without_secrets(tmp_path, monkeypatch):
+    exits = []
+    monkeypatch.setattr(ExitWatch, "exits", exits)
+
     class Trouble(Feature):
         def tick(self, recorded_until):
-            if recorded_until >= 2 * SECOND and not self.settings.exits:
-                self.settings.exits = [ServerExit(2 * SECOND, "kv4", 1, "crash", ["panic: password=hunter2"])]
+            if recorded_until >= 2 * SECOND and not exits:
+                exits.append(ServerExit(2 * SECOND, "kv4", 1, "crash", ["panic: password=hunter2"]))
                 for _ in range(feature.MOST_FINDINGS - 1):
                     self.run.share_anomaly(Anomaly("wrong-total", [], "wrong-total: see https://ann:hunter2@db/"))
 
@@ -139,13 +144,14 @@ def test_a_crash_and_an_anomaly_show_at_once_and_without_secrets(tmp_path, monke
 @pytest.mark.parametrize("trouble", ["a full disk", "an error"])
 @pytest.mark.long
 def test_a_snapshot_that_fails_disturbs_no_run(tmp_path, monkeypatch, trouble):
-    class Trouble(Feature):
+    class Trouble(Feature, AmendsSnapshots):
         def join(self):
-            if trouble == "an error":
-                self.settings.live_parts.append(lambda _: 1 / 0)
-            else:
+            if trouble == "a full disk":
                 (self.run.folder.path / f".{LIVE}").mkdir()  # so each write fails
-            return False
+            return trouble == "an error"
+
+        def amend_snapshot(self, snapshot):
+            return 1 / 0
 
     with_feature(monkeypatch, Trouble)
     spec, watcher = make_spec("bank", seed=1, time_limit=4, rate=20, nemesis="none", out=str(tmp_path)), Strict()

@@ -19,6 +19,7 @@ from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.explore.rounds.deep_run import round_spec
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.feature.services import collects_garbage
 from quorumquake.harness.gate.command import _runs, read_gate
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
@@ -119,7 +120,7 @@ def test_faults_of_the_tap_are_refused_without_it(nemesis):
 
 def test_no_garbage_is_collected_if_the_tap_cannot_recognise_transactions():
     plans = [planned(cluster="docker", deep=True, driver=driver) for driver in ("mine", "mine no-start-ts")]
-    assert [features_of(plan.spec).settings.collects_garbage for plan in plans] == [True, False]
+    assert [collects_garbage(features_of(plan.spec)) for plan in plans] == [True, False]
     with pytest.raises(UsageError, match="collects no garbage"):
         planned("time-travel", cluster="docker", driver="mine no-start-ts")
 

@@ -58,8 +58,8 @@ def test_a_change_during_the_run_gives_the_history_of_a_planned_one(tmp_path, mo
         async def background_task(self, clock, origin_ns):
             for at, rate in changes.items():
                 await clock.sleep_until(at * MILLISECOND)
-                seen.append(self.settings.rate.current)
-                self.settings.rate.change(clock.now(), rate)
+                seen.append(self.run.rate.current)
+                self.run.rate.change(clock.now(), rate)
 
     unchanged = spec_from(tmp_path, head)
     assert list(simulate_run(plan_run(unchanged)).ops()) != planned

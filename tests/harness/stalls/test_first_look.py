@@ -168,14 +168,10 @@ def test_a_hibernating_region_has_until_its_checks_for_a_stale_state(bench, hibe
 
 @pytest.mark.parametrize(("has_ended", "valid"), [(False, "unknown"), (True, None)])
 def test_default_probes_that_fail_are_unknown_unless_a_server_has_ended(bench, monkeypatch, has_ended, valid):
-    def by_default(self, spec, settings, right=Stalls.__init__):
-        right(self, spec, settings)
-        settings.settles = False
-
     def fail(_):
         raise EnvironmentFailure("the program of the probes has ended")
 
-    monkeypatch.setattr(Stalls, "__init__", by_default)
+    monkeypatch.setattr(feature, "needs_settling", lambda _: False)
     monkeypatch.setattr(feature, "_down_for_good", lambda _: ["kv1"] * has_ended)
     bench.plant("routes", fail, always)
     progress = bench.progress()

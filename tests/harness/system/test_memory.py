@@ -14,7 +14,7 @@ import pytest
 
 from quorumquake.harness.check import file_memory, memory_estimate
 from quorumquake.harness.check.file_memory import need_of_conversion, need_of_file
-from quorumquake.harness.check.memory_estimate import REPORT, extent_of
+from quorumquake.harness.check.memory_estimate import REPORT, extent_of, forecast
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
@@ -24,7 +24,6 @@ from quorumquake.harness.features.resources import MemoryWatch
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.memory import CGROUP, GB, MACHINE, MB, Memory, Room, amount
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support.needs import missing
@@ -185,10 +184,6 @@ def test_the_advised_time_limit_fits_and_twice_as_much_does_not(available, workl
     assert forecast(run_of(workload, seconds)).endswith(MACHINE)
     assert "end early" in forecast(run_of(workload, 2 * seconds))
     assert forecast(run_of(workload, 60)) == ""
-
-
-def forecast(spec):
-    return memory_estimate.forecast(features_of(spec))
 
 
 def run_of(workload, seconds, rate=100):

@@ -16,7 +16,8 @@ from quorumquake.harness.core.interfaces import Context, Watcher
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Features, Run, RunState
+from quorumquake.harness.feature import Feature, Features, Run, RunState
+from quorumquake.harness.feature.services import TimesLoad
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.upgrade.feature import Upgrade
 from quorumquake.harness.upgrade.steps import BETWEEN_NS, RollingUpgrade, UpgradeGenerator
@@ -37,7 +38,7 @@ def spec_of(limit_s):
 
 def planned(limit_s):
     [feature] = Features(spec_of(limit_s), [Upgrade]).each
-    return feature.wrap_schedule(Schedule(()), TOPOLOGY)
+    return feature.wrap_schedule(Schedule(()), TOPOLOGY, None)
 
 
 def done(op: Op, time: int, *, targets=None, verified=True) -> Op:
@@ -213,14 +214,16 @@ def test_a_step_that_cannot_begin_changes_nothing(busy, node, named):
 
 
 def test_a_drill_gets_one_step_after_the_other():
-    cluster, features = upgradable(upgrades := Upgrades()), Features(spec_of(1), [Upgrade])
-    features.settings.is_timed = True
-    schedule = features.each[0].wrap_schedule(Schedule(()), TOPOLOGY)
-    [feature] = features.join(Run(features, cluster, None, schedule, None, Watcher(), None, RunState()))
+    class Timer(Feature, TimesLoad):
+        pass
+
+    cluster, features = upgradable(upgrades := Upgrades()), Features(spec_of(1), [Upgrade, Timer])
+    schedule = features.each[0].wrap_schedule(Schedule(()), TOPOLOGY, None)
+    feature, _ = features.join(Run(features, cluster, None, schedule, None, Watcher(), None, RunState()))
 
     async def carry_out_all():
         for number, _ in enumerate(cluster.nodes):
-            await feature.nemesis_ops()[UPGRADE](features.settings.next_upgrade_step(number))
+            await feature.nemesis_ops()[UPGRADE](feature.next_step(number))
 
     cluster.run(carry_out_all())
     assert upgrades.upgraded[:3] == ["pd2", "pd3", "pd1"]
