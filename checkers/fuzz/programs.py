@@ -32,7 +32,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorumquake.checkers.feed.of_programs import judge_streams
 from quorumquake.checkers.fuzz.lost_locks import LOST_LOCK, find_lost_lock
 from quorumquake.checkers.fuzz.program_replay import ProgramTxn, ReturnedValue, replay
 from quorumquake.harness.core.facts import Facts
@@ -46,6 +45,7 @@ from quorumquake.harness.records.fuzz.steps import (
     StepOutcome,
     Trace,
 )
+lazy from quorumquake.checkers.feed.of_programs import judge_streams
 
 CHECKER: Final = "fuzz"
 STUCK: Final = "stuck-call"

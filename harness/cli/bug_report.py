@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.run.server_exits import CRASH
-from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.check.findings import finding_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -18,12 +17,13 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.feature.rare_hooks import KnowsPanics
 from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.stored import shown_history, write_report
+from quorumquake.harness.run.stored import features_of, shown_history, write_report
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.bug_report.announce import Announcer, say_wrapped
@@ -199,8 +199,9 @@ def _write_from_copy(
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
     _write_files(copy, facts, None if anomaly.rule else story, tracker, out)
-    may_be_known = spec.change_feed and anomaly.name == CRASH and tracker.project == TIKV.project
-    known = feed_panic_notes(store_versions(cluster.get("stores"))) if may_be_known else []
+    may_be_known = anomaly.name == CRASH and tracker.project == TIKV.project
+    versions = store_versions(cluster.get("stores")) if may_be_known else []
+    known = [note for feature in features_of(spec).all(KnowsPanics) for note in feature.panic_notes(versions)]
     advice = [
         *known_advice([anomaly, *whole.anomalies(), *whole.only_reported()]),
         *(f"compare the panic first: {note}" for note in known),

@@ -366,6 +366,7 @@ class RunSpec(RunOptions):
         accepted: the entries that the file of ``known`` had when the run was planned.
         shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
             its fix then. None: those of this version of quorumquake.
+        capabilities: those that take part in the run. A quorumquake that lacks one cannot find the run valid.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
@@ -390,6 +391,7 @@ class RunSpec(RunOptions):
     only_reports: bool = False
     has_opening: bool = False
     named_limits: tuple[str, ...] = ()
+    capabilities: tuple[str, ...] = ()
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:

@@ -1,4 +1,4 @@
-"""The interface through which a feature plugs into a run. ``harness.features.catalogue`` lists the features.
+"""The interface through which a feature plugs into a run. Its capability's declaration names it.
 
 - ``base.py`` has ``Feature`` with the common hooks, the ``Features`` of one run, and their view of that ``Run``.
 - ``services.py`` has what one feature asks of another by type, and ``rare_hooks.py`` what the run asks of a few.

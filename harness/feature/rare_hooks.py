@@ -91,6 +91,14 @@ class ProvesStalls(ABC):
         """Return a clause on the suspicion that this feature is proving, if any. A search then lets the run go on."""
 
 
+class KnowsPanics(ABC):
+    """A feature whose requests can make the stores of some releases panic."""
+
+    @abstractmethod
+    def panic_notes(self, versions: Sequence[str]) -> list[str]:
+        """Return a sentence for each such known bug of these versions of TiKV."""
+
+
 class SavesEvidence(ABC):
     """A feature that asks a real TiKV for evidence once the verdict is known."""
 

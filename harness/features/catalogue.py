@@ -1,63 +1,13 @@
-"""The list of features, each a subclass of ``Feature`` in ``harness/feature/``.
+"""The features that the capabilities declare, in the order in which a run calls them."""
 
-This module loads them by name, because a feature shares its folder with its command, and the command needs
-``harness.run``.
-"""
-
-from pkgutil import resolve_name
-from typing import Any, Final
+from typing import Any
 
 from quorumquake.checkers.anomalies import failing_option
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.feature import Feature, in_order
 from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
-_NAMES: Final = (
-    "backups.feature:Backups",
-    "deep.cold_keys:ColdKeys",
-    "deep.feature:Deep",
-    "deep.padding:LongValues",
-    "deep.padding:LostValues",
-    "drill.feature:Drill",
-    "epochs.feature:Epochs",
-    "evidence.feature:MvccEvidence",
-    "features.added_commits:AddedCommits",
-    "features.asked_setup:AskedSetup",
-    "features.client_library:ClientLibrary",
-    "features.crowding:Crowding",
-    "features.driver_limits:DriverLimits",
-    "features.exits:ExitWatch",
-    "features.extension:Extension",
-    "features.fail_fast:FailFast",
-    "features.fair_locks:FairLocks",
-    "features.give_up:GiveUp",
-    "features.known:Known",
-    "features.library_blame:LibraryBlame",
-    "features.other_system:OtherSystem",
-    "features.payment_rate:PaymentRate",
-    "features.preload:Preloading",
-    "features.pruning:Pruning",
-    "features.reach:ReachWatch",
-    "features.request_tracing:RequestTracing",
-    "features.resources:ResourceWatch",
-    "features.resources:WindDown",
-    "features.safe_ts:SafeTsReads",
-    "features.store_limits:StoreLimits",
-    "features.written_faults:WrittenFaults",
-    "feed.feature:FeedWatch",
-    "lab.costs:LabCosts",
-    "lab.feature:Lab",
-    "leaks.feature:LeakWatch",
-    "live.feature:Live",
-    "rules.feature:BrokenRules",
-    "rules.message_recording:MessageRecording",
-    "stalls.feature:Stalls",
-    "stalls.takeovers:Takeovers",
-    "storm.feature:StormRanges",
-    "table.feature:TableReads",
-    "upgrade.feature:Upgrade",
-    "watch.feature:Watching",
-)
-FEATURES: list[type[Feature]] = in_order(resolve_name(f"quorumquake.harness.{name}") for name in _NAMES)
+FEATURES: list[type[Feature]] = in_order(declared("features"))
 
 
 def recorded_checks() -> list[type[RecordedCheck]]:

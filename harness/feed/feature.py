@@ -1,7 +1,7 @@
 """Joins the subscriber, the clients' record, the checker and the report of ``--change-feed`` to a run."""
 
 import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, cast
 
 from quorumquake.checkers.feed.checker import FeedChecker
@@ -18,6 +18,7 @@ from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase
+from quorumquake.harness.feature.rare_hooks import KnowsPanics
 from quorumquake.harness.feed.connection import FeedConnection, FeedStore
 from quorumquake.harness.feed.service_safe_point import NOTE, ServiceSafePoint
 from quorumquake.harness.feed.subscriber import Subscriber
@@ -27,7 +28,7 @@ lazy from quorumquake.harness.workers.own_client import own_clients
 lazy from quorumquake.reports.words.run_facts import store_versions
 
 
-class FeedWatch(RecordsCommits):
+class FeedWatch(RecordsCommits, KnowsPanics):
     """Follows the change feed with a client of its own. The feed adds no operation to the history."""
 
     after = (RecordsCommits, *RecordsCommits.after)  # it records the safe point that all others have left
@@ -43,6 +44,9 @@ class FeedWatch(RecordsCommits):
 
     def notes(self) -> list[str]:
         return feed_panic_notes(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]
+
+    def panic_notes(self, versions: Sequence[str]) -> list[str]:
+        return feed_panic_notes(versions)
 
     # The subscriber.
 

@@ -25,6 +25,7 @@ from quorumquake.cluster.tikv.clients.library import (
 )
 from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
+from quorumquake.harness.config.capabilities import owners_of
 from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options
@@ -35,7 +36,7 @@ from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import AddedFaults
+from quorumquake.harness.feature import AddedFaults, names_of
 from quorumquake.harness.feature.rare_hooks import AddsWorkloads
 from quorumquake.harness.feature.services import TunesElections, counts_modes
 from quorumquake.harness.features.catalogue import FEATURES
@@ -140,7 +141,8 @@ def plan_run(spec: RunSpec) -> Plan:
 
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
     needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions
-    stored = dataclasses.replace(spec, needs_overlap=needs_overlap, **faults._asdict())
+    capabilities = owners_of(names_of([type(feature) for feature in features.each]))
+    stored = dataclasses.replace(spec, needs_overlap=needs_overlap, capabilities=capabilities, **faults._asdict())
     trace_seed = system.start_traces(spec, workload, run_id)
     return Plan(stored, run_id, cluster, workload, selection, schedule, trace_seed, driver, notes=notes)
 

@@ -25,11 +25,19 @@ def _name_other_sides(spec: Content) -> None:
             name_other_side(fault.get("plan", {}))
 
 
+def _name_capabilities(spec: Content) -> None:
+    """Runs up to 0.7.0 show only by their options which capabilities took part."""
+    switches = {"backups": "backups", "drill": "drill", "feed": "change_feed", "lab": "lab", "upgrade": "upgrade_to"}
+    of_workload = [name for name in ("storm", "table") if spec.get("workload") == name]
+    spec["capabilities"] = [*(name for name, switch in switches.items() if spec.get(switch)), *of_workload]
+
+
 SPEC_FILE: Final = Format(
     "the spec of a run",
     Step(1, _move_mode_of_spec),
     Step(2, _only_report, unless="only_reports"),
     Step(3, _name_other_sides, unless="keeps_targets"),
+    Step(4, _name_capabilities, unless="capabilities"),
 )
 
 

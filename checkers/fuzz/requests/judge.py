@@ -9,7 +9,6 @@ import msgspec
 from quorumquake.checkers.fuzz.programs import STUCK, Violation
 from quorumquake.checkers.fuzz.requests.answers import judge_answers
 from quorumquake.checkers.fuzz.requests.differences import Difference, compare
-from quorumquake.checkers.fuzz.requests.feed import judge_feed, judge_stalls
 from quorumquake.checkers.fuzz.requests.history import History, exchanges_in
 from quorumquake.checkers.fuzz.requests.raw import judge_raw
 from quorumquake.checkers.fuzz.requests.transactions import judge_records, judge_transactions
@@ -17,6 +16,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.fuzz.requests import UNANSWERED
 from quorumquake.harness.records.fuzz.steps import StepOutcome, Trace
+lazy from quorumquake.checkers.fuzz.requests.feed import judge_feed, judge_stalls
 
 CHANGE: Final = "change"
 OTHER_BUILD: Final = "the build of --against"

@@ -27,6 +27,7 @@ class BackupOptions(OptionGroup):
 DECLARATION: Final = Declaration(
     options=BackupOptions,
     searched=("backups",),
+    features=("harness.backups.feature:Backups",),
     proofs=("checkers.shipped.backups:PROOFS",),
     sections=("reports.backups.section:backup_sections",),
     stories=("reports.backups.story:tell_log_backup",),

@@ -5,6 +5,32 @@ from typing import Final
 from quorumquake.harness.config.capabilities.declaration import Declaration
 
 DECLARATION: Final = Declaration(
+    features=(
+        "harness.features.absent_capabilities:AbsentCapabilities",
+        "harness.features.added_commits:AddedCommits",
+        "harness.features.asked_setup:AskedSetup",
+        "harness.features.client_library:ClientLibrary",
+        "harness.features.crowding:Crowding",
+        "harness.features.driver_limits:DriverLimits",
+        "harness.features.exits:ExitWatch",
+        "harness.features.extension:Extension",
+        "harness.features.fail_fast:FailFast",
+        "harness.features.fair_locks:FairLocks",
+        "harness.features.give_up:GiveUp",
+        "harness.features.known:Known",
+        "harness.features.library_blame:LibraryBlame",
+        "harness.features.other_system:OtherSystem",
+        "harness.features.payment_rate:PaymentRate",
+        "harness.features.preload:Preloading",
+        "harness.features.pruning:Pruning",
+        "harness.features.reach:ReachWatch",
+        "harness.features.request_tracing:RequestTracing",
+        "harness.features.resources:ResourceWatch",
+        "harness.features.resources:WindDown",
+        "harness.features.safe_ts:SafeTsReads",
+        "harness.features.store_limits:StoreLimits",
+        "harness.features.written_faults:WrittenFaults",
+    ),
     sections=(
         "reports.run.kept_data:kept_data_sections",
         "harness.features.exits:exit_sections",

@@ -38,4 +38,10 @@ class DeepOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=DeepOptions,
+    features=(
+        "harness.deep.cold_keys:ColdKeys",
+        "harness.deep.feature:Deep",
+        "harness.deep.padding:LongValues",
+        "harness.deep.padding:LostValues",
+    ),
 )

@@ -64,6 +64,7 @@ class RowOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=RowOptions,
+    features=("harness.drill.feature:Drill",),
     sections=("reports.drill.section:drill_sections",),
     rounds=("harness.drill.disaster.rounds:Disasters",),
 )

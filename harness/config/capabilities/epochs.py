@@ -23,4 +23,5 @@ class EpochOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=EpochOptions,
+    features=("harness.epochs.feature:Epochs",),
 )

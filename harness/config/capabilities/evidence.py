@@ -4,4 +4,6 @@ from typing import Final
 
 from quorumquake.harness.config.capabilities.declaration import Declaration
 
-DECLARATION: Final = Declaration()
+DECLARATION: Final = Declaration(
+    features=("harness.evidence.feature:MvccEvidence",),
+)

@@ -20,6 +20,7 @@ class FeedOptions(OptionGroup):
 DECLARATION: Final = Declaration(
     options=FeedOptions,
     searched=("change-feed",),
+    features=("harness.feed.feature:FeedWatch",),
     proofs=("checkers.shipped.feed:PROOFS",),
     sections=("reports.feed.section:feed_sections",),
 )

@@ -22,5 +22,6 @@ class LeakOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=LeakOptions,
+    features=("harness.leaks.feature:LeakWatch",),
     sections=("reports.leaks.section:leak_sections",),
 )

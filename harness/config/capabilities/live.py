@@ -15,4 +15,5 @@ class LiveOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=LiveOptions,
+    features=("harness.live.feature:Live",),
 )

@@ -29,5 +29,6 @@ class RuleOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=RuleOptions,
+    features=("harness.rules.feature:BrokenRules", "harness.rules.message_recording:MessageRecording"),
     sections=("reports.rules.section:rule_sections",),
 )

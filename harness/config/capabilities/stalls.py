@@ -19,6 +19,7 @@ class StallOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=StallOptions,
+    features=("harness.stalls.feature:Stalls", "harness.stalls.takeovers:Takeovers"),
     sections=("reports.stalls.section:availability_sections",),
     stories=("reports.stalls.story:tell_stall",),
 )

@@ -5,6 +5,7 @@ from typing import Final
 from quorumquake.harness.config.capabilities.declaration import Declaration
 
 DECLARATION: Final = Declaration(
+    features=("harness.table.feature:TableReads",),
     sections=("reports.table.section:table_sections",),
     stories=("reports.table.story:tell_select",),
     rounds=("harness.table.rounds:Tables",),

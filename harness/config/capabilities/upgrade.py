@@ -33,5 +33,6 @@ class UpgradeOptions(OptionGroup):
 
 DECLARATION: Final = Declaration(
     options=UpgradeOptions,
+    features=("harness.upgrade.feature:Upgrade",),
     sections=("reports.upgrade.section:upgrade_sections",),
 )

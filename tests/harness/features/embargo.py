@@ -47,12 +47,12 @@ class Embargo(Feature):
     def checkers(self, checkers, case):
         return [*checkers, NoTransfers()] if case.has_load else checkers
 
-    @staticmethod
-    def sections(results, folder):
-        if not (folder.path / FILE).exists():
-            return []
-        values = {"refused": json.loads((folder.path / FILE).read_text()), "who": "<process 0>"}
-        return [Section("embargo", "Embargo", "who was banned", "<p>{{ who }}: {{ refused }} refusals</p>", values)]
+
+def sections(results, folder):
+    if not (folder.path / FILE).exists():
+        return []
+    values = {"refused": json.loads((folder.path / FILE).read_text()), "who": "<process 0>"}
+    return [Section("embargo", "Embargo", "who was banned", "<p>{{ who }}: {{ refused }} refusals</p>", values)]
 
 
 class NoTransfers:

@@ -5,16 +5,19 @@ import json
 import pytest
 
 from quorumquake.harness.cli import invoke
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from tests.harness.features.embargo import FILE, Banned, Embargo
+from quorumquake.reports.run import html
+from tests.harness.features.embargo import FILE, Banned, Embargo, sections
 
 
 @pytest.fixture
-def embargo():
+def embargo(monkeypatch):
+    monkeypatch.setattr(html, "declared", lambda part: (*declared(part), sections))
     FEATURES.insert(-1, Embargo)
     yield
     FEATURES.remove(Embargo)
