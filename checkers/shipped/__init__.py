@@ -2,5 +2,6 @@
 
 ``findings.toml`` lists the findings and the releases that have each; ``harness/records/shipped.py`` reads it. Each
 finding also has a page in ``docs/findings/``, named by its id. Start reading at ``runs.py`` or ``programs.py``.
-A bug that a search can draw needs a proof here, or a trigger in ``harness/explore/rounds/left_out.py``.
+A bug that a search can draw needs a proof here, which a capability's declaration may name,
+or a trigger in ``harness/explore/rounds/left_out.py``.
 """
