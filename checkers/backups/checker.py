@@ -4,15 +4,19 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from msgspec import UNSET
+
 from quorumquake.checkers.backups.copies import CopyCheck
 from quorumquake.checkers.backups.log import LogCheck
 from quorumquake.checkers.backups.versions import Versions
 from quorumquake.checkers.commits import balance_in, thinned
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
+from quorumquake.harness.config.capabilities.backups import BACKUP_LAG
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.records import backups
 from quorumquake.harness.records.commits import Began, Complete, Stuck
@@ -69,7 +73,8 @@ def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False, has_log: b
         details[MEASURED] = _summary(details)
     has_too_little = copies.unjudged or all(has_log and write.commit_ts > log.checkpoint for write in versions.writes)
     shortfall = bool(has_too_little and not stuck and _all(Complete, entries))
-    return found.verdict(NAME, doubt, details=details, shortfall=shortfall)
+    measures = {BACKUP_LAG: max(lag for _, lag in log.lags) / SECOND} if has_log and log.lags else UNSET
+    return found.verdict(NAME, doubt, details=details, shortfall=shortfall, measures=measures)
 
 
 def _why_incomplete(

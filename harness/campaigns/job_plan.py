@@ -21,7 +21,6 @@ from quorumquake.harness.system.slot import FEWEST_CORES, Slot
 
 CORES_PER_JOB: Final = 4  # often two physical cores
 _BENCHMARKS: Final = ipaddress.IPv4Network("198.18.0.0/15")  # RFC 2544 reserves it; the default subnet is its start
-_ADDED_STORES: Final = 3  # a round may draw more stores than the options of the search have
 
 
 class Demand(NamedTuple):
@@ -41,11 +40,6 @@ class Demand(NamedTuple):
         preloaded = with_regions(Preload.of(spec.preload), [{}]).regions * replicas_of(servers) * PER_REPLICA
         need = MemoryNeed(clusters * nodes, clusters * stores, debug_info, preloaded)
         return Demand(need.with_harness, clusters * (nodes + RESERVED_ADDRESSES), servers.subnet)
-
-    @staticmethod
-    def of_round(sample: RunSpec, *, in_lockstep: bool = False) -> Demand:
-        """Return the demand of a search, given the run of a usual round. A round in lockstep has two clusters."""
-        return Demand.largest([Demand.of(sample, added_stores=_ADDED_STORES), Demand.of(sample, 1 + in_lockstep)])
 
     @staticmethod
     def largest(demands: Iterable[Demand]) -> Demand:

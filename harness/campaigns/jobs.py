@@ -27,7 +27,7 @@ def plan_machines(
     for machine, future in [(machine, machine.submit(measure)) for machine in machines]:
         try:
             plan = plan_jobs(machine.result(future), demand, asked, min(most, machine.most_jobs))
-        except EnvironmentFailure as failure:  # the rounds will show whether the machine works at all
+        except EnvironmentFailure as failure:  # the trials will show whether the machine works at all
             plan = JobPlan((), f"1 job at a time, because the engine cannot be measured: {failure}")
         if machine.address:  # its trials do not overlap, because that needs this machine's files
             threads = "; the worker has no more threads" if (len(plan.slots) or 1) == machine.most_jobs else ""

@@ -7,9 +7,14 @@ from quorumquake.reports.terminal.console import say
 from quorumquake.reports.words.verdicts import left_out_words
 
 
+def skipped_faults(plans: Iterable[Plan]) -> list[str]:
+    """Return distinct phrases with the faults that real clusters lack, and the reasons."""
+    return list(dict.fromkeys(plan.selection.describe_skipped() for plan in plans if plan.skipped_faults))
+
+
 def announce_skipped_faults(plans: Iterable[Plan]) -> None:
-    """Print the faults that real clusters lack, with the reasons. Each sentence appears once."""
-    for skipped in dict.fromkeys(plan.selection.describe_skipped() for plan in plans if plan.skipped_faults):
+    """Print the ``skipped_faults``."""
+    for skipped in skipped_faults(plans):
         say(f"faults that are not available here: {skipped}")
 
 

@@ -9,27 +9,20 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_table import Option
-from quorumquake.harness.config.options import RUN, RUNNING_CODE, SERVERS
+from quorumquake.harness.config.options import RUNNING_CODE, SERVERS
 from quorumquake.harness.config.public_options import public_options
 from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import (
-    FUZZ_RESULT,
-    LATEST,
     RunFolder,
-    make_latest_beside,
-    read_if_sound,
 )
 from quorumquake.harness.stored.own_code import WORKLOAD, code_in, has_receipt, naming, require_named, write_receipt
+from quorumquake.harness.stored.searches import TALLY
 from quorumquake.harness.stored.tallies import TALLY_FILE
 
-TALLY: Final = "tally.json"
-ROUNDS: Final = "rounds"
-RUNS_IN_MEMORY: Final = "simulated"
-PROGRAMS: Final = "programs"
 _MAY_CHANGE: Final = ("known", "only-new", "subnet", "debug-info")  # --resume may change these options
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
@@ -54,43 +47,9 @@ class Tally(msgspec.Struct):
         return code_in({**self.given, WORKLOAD: self.workload})
 
 
-class _Kind(msgspec.Struct):
-    seed: int  # required, so that the tally of ``soak``, which has no seed, does not match
-    search: str = ROUNDS
-
-
-def kind_of_search(folder: Path) -> str:
-    """Return ``ROUNDS``, ``RUNS_IN_MEMORY`` or ``PROGRAMS``; empty if the folder has no sound tally."""
-    found = read_if_sound(folder / TALLY, _Kind)
-    return found.search if found else ""
-
-
-def cluster_to_continue(folder: Path, typed: str | None) -> str:
-    """Return the cluster on which ``explore`` continues a search. Raise a UsageError if ``typed`` names another."""
-    kind = kind_of_search(folder)
-    if kind == PROGRAMS:
-        raise UsageError(f"{folder} has a search for programs: continue it with `quorumquake fuzz --resume`")
-    cluster = SIMULATED if kind == RUNS_IN_MEMORY else NEW_IN_DOCKER
-    if kind and typed not in (None, cluster):
-        raise UsageError(f"--cluster differs from the search in {folder}: omit it, or begin a new search")
-    return cluster
-
-
-def search_folder_at(path: Path) -> Path | None:
-    """Return the folder of a search, given its path or that of a ``fuzz`` finding in it; None for any other path."""
-    folder = path.parent if path.name in (TALLY, FUZZ_RESULT, "program.json") and path.is_file() else path
-    if folder.is_dir() and folder.resolve().name.startswith("finding-"):
-        folder = Path(os.path.normpath(folder / ".."))
-    folder = followed(folder)
-    is_search = (folder / FUZZ_RESULT).is_file() or kind_of_search(folder) or "Z-seed" in folder.name
-    return folder if is_search and any((folder / name).is_file() for name in (TALLY, FUZZ_RESULT)) else None
-
-
 def read_tally[T: Tally](folder: Path, type_: type[T]) -> T:
     """Read the tally in the folder of a search. Raise a UsageError if it is missing or damaged."""
     tally = TALLY_FILE.read(folder / TALLY, type_)
-    if tally is None and (folder / FUZZ_RESULT).exists():
-        raise UsageError(f"{folder} has no {TALLY}: fuzz repeated a file there, or was too old to keep one")
     if tally is None:
         raise UsageError(f"--resume needs the folder of a search, and {folder} has no {TALLY}")
     return tally
@@ -148,19 +107,6 @@ def continued[T: Tally](
         raise UsageError(f"{differing[0]} differs from the search in {folder}: omit it, or begin a new search")
     tally.given |= {name: typed[name] for name in tally.given if name in typed}  # with their credentials
     return tally
-
-
-def new_folder(seed: int, typed: Mapping[str, Any]) -> Path:
-    """Create the folder of ``explore`` below ``--out``, and point ``latest`` to it. Raises EnvironmentFailure."""
-    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "explore", f"seed{seed}").path
-    make_latest_beside(folder)
-    return folder
-
-
-def followed(path: Path | str) -> Path:
-    """Return the target of the link ``latest``, which will lead elsewhere later. Return any other path as it is."""
-    path = Path(path)
-    return path.parent / path.readlink() if path.name == LATEST and path.is_symlink() else path
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""A trial is a run, or programs of ``fuzz`` on a cluster. Every trial, even a failed one, returns an outcome."""
+"""A trial is a run, or another test of a cluster. Every trial, even a failed one, returns an outcome."""
 
 from abc import ABC, abstractmethod
 from collections import Counter
@@ -30,7 +30,7 @@ from quorumquake.harness.run.stored import judge
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.run.warnings import warnings_of
-from quorumquake.reports.statistics.measures import harness_limit, measure, measure_lag, measure_writes
+from quorumquake.reports.statistics.measures import harness_limit, measure, measure_writes
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.words.run_facts import planted_bug, run_facts
@@ -103,7 +103,7 @@ class RunTrial(Trial):
             summary=text or summary(results, seen, names_faults=False),
             anomalies=results.anomaly_names(),
             faults=dict(Counter(fault.kind for fault in seen.causes if fault.verified)),
-            measures=measures | measure_lag(results) | measure_writes(results),
+            measures=measures | results.measures() | measure_writes(results),
             bases=bases,
             harness_limit=harness_limit(self.spec, timing),
             known=results.known,

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.run.server_exits import CRASH
-from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.check.findings import finding_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.cli.search_folders import open_anomalies
@@ -25,6 +24,7 @@ from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import features_of, shown_history, write_report
 from quorumquake.harness.stored.results import RESULTS_FILE
+from quorumquake.harness.stored.searches import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.bug_report.announce import Announcer, say_wrapped
 from quorumquake.reports.bug_report.archive import ARCHIVE, pack_run

@@ -16,7 +16,7 @@ from quorumquake.cluster.hosts.docker.remote import require_unlocked
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.existing import is_orphaned, layout_of
 from quorumquake.cluster.tikv_in_docker.restore import RestoredCluster
-from quorumquake.harness.campaigns.tally import PROGRAMS, Tally, kind_of_search, read_tally, search_folder_at
+from quorumquake.harness.campaigns.tally import Tally, read_tally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster
 from quorumquake.harness.config.given_options import read_file
@@ -26,6 +26,7 @@ from quorumquake.harness.history.kept_data import KeptData, read_kept_data
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
 from quorumquake.harness.run.servers import servers_of
+from quorumquake.harness.stored.searches import PROGRAMS, kind_of_search, search_folder_at
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.nemesis.journal_healing import heal_from_journal
 from quorumquake.reports.terminal.console import as_json, say, say_notes, show

@@ -11,8 +11,6 @@ import msgspec
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.batch import run_many
-from quorumquake.harness.campaigns.tally import TALLY, search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.check.verdicts import search_deadline
@@ -71,6 +69,7 @@ from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, sha
 from quorumquake.harness.run.stored_code import require_own_run, require_own_scenario
 from quorumquake.harness.stored.own_code import IMAGES
 from quorumquake.harness.stored.records import lost_records, unverifiable
+from quorumquake.harness.stored.searches import TALLY, search_folder_at
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
@@ -83,6 +82,8 @@ from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.reports.words.run_facts import label_words
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
+lazy from quorumquake.harness.campaigns.seeds import many_runs
+lazy from quorumquake.harness.campaigns.suite import run_suite
 
 _DRILLS: Final = "drill.folder"
 
@@ -98,6 +99,7 @@ def run(
     junit: Path | None,
     scenario: Path | None,
     save_scenario: Path | None,
+    markdown: Path | None = None,
     jobs: int | None = None,
 ) -> ExitCode:
     """Run a test, print its outcome, and return the exit code.
@@ -112,6 +114,7 @@ def run(
         junit: where to write the outcomes of several runs as JUnit XML.
         scenario: the scenario file to run instead of a workload.
         save_scenario: where to save the run as a scenario.
+        markdown: where to write the summary of several runs as Markdown.
         jobs: how many of several runs in Docker go side by side.
 
     Raises:
@@ -129,9 +132,10 @@ def run(
             announce_load(spec)
             forecast_memory(spec)
             seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
-            return run_many(spec, seeded, repeat or 1, output, junit, jobs=jobs)
-        if junit:
-            raise UsageError("--junit needs --seeds or --repeat")
+            options = {**file, **typed, "jobs": jobs}
+            return run_suite(lambda: many_runs(spec, seeded, repeat or 1), options, junit, markdown)
+        if junit or markdown:
+            raise UsageError(f"--{'junit' if junit else 'markdown'} needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
         command = spec.command_line() if scenario is None else command_text("run", "--scenario", scenario)

@@ -10,6 +10,7 @@ import click
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import (
     CONFIG,
+    Command,
     dry_run_option,
     has_binary,
     joined,
@@ -98,6 +99,10 @@ _MARKDOWN = output_file_option(
 )
 
 
+def _suite_options(command: Command) -> Command:
+    return dry_run_option("Print the runs with their faults, and stop.")(_JUNIT(_MARKDOWN(command)))
+
+
 def _show_version(context: click.Context, parameter: click.Parameter, value: bool) -> None:
     del parameter
     if value:
@@ -142,6 +147,7 @@ def cli() -> None:
     help="Run N times, and count the anomalies. The simulated network has different delays each time.",
 )
 @_JUNIT
+@_MARKDOWN
 @path_option("--scenario", "Run this scenario file instead of a WORKLOAD.")
 @output_file_option(
     "--save-scenario", SCENARIO, "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT
@@ -191,7 +197,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     if cluster not in (None, SIMULATED, NEW_IN_DOCKER):
         raise UsageError(f"explore cannot search {cluster}, which the TOML file names: give {DOCKER} or {SIM}")
     if folder := typed.get("resume"):
-        cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
+        cluster = load("explore.folder").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
         return load("explore.rounds.command").explore_in_docker(workload, typed, junit)
     if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff", "jobs", "dry-run") if name in typed]:
@@ -285,9 +291,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     WATCH,
 )
 @CONFIG
-@dry_run_option("Print the runs with their faults, and stop.")
-@_JUNIT
-@_MARKDOWN
+@_suite_options
 @watchable(lambda file, **_: load("gate.command").out_of(file))
 def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) -> ExitCode:
     """Run everything that a release must pass.
@@ -337,15 +341,15 @@ def drill(
 
 @cli.command("past-bugs")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
-@takes_with_file(_OF_RELEASE, OUT, OUTPUT, usual_cluster=NEW_IN_DOCKER)
-@_JUNIT
-def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None) -> ExitCode:
+@takes_with_file(_OF_RELEASE, OUT, JOBS, OUTPUT, usual_cluster=NEW_IN_DOCKER)
+@_suite_options
+def past_bugs(names: tuple[str, ...], typed: dict[str, Any], **given: Any) -> ExitCode:
     """Test a release for bugs that TiKV once had.
 
     Runs a scenario for each bug on a new cluster in Docker, which takes about a minute each. A NAME such as tikv-13353
     chooses one bug by its issue.
     """
-    return load("past_bugs.command").past_bugs(names, typed, junit)
+    return load("past_bugs.command").past_bugs(names, typed, **given)
 
 
 @cli.command()
@@ -379,8 +383,10 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     GUARANTEES,
     KEPT_DATA,
     SERVERS,
+    JOBS,
 )
-def guarantees(typed: dict[str, Any]) -> ExitCode:
+@_suite_options
+def guarantees(typed: dict[str, Any], **given: Any) -> ExitCode:
     """Test the promises of a payment system.
 
     Each promise is a workload that runs under faults, by default on the simulated cluster. The result is a table that
@@ -388,7 +394,7 @@ def guarantees(typed: dict[str, Any]) -> ExitCode:
 
     A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
     """
-    return load("guarantees.command").guarantees(typed)
+    return load("guarantees.command").guarantees(typed, **given)
 
 
 @cli.command()

@@ -2,15 +2,7 @@
 
 from pathlib import Path
 
-from quorumquake.harness.campaigns.tally import (
-    FUZZ_RESULT,
-    PROGRAMS,
-    RUNS_IN_MEMORY,
-    TALLY,
-    kind_of_search,
-    read_tally,
-    search_folder_at,
-)
+from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.check.known_file import draft_entries, general_text
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -21,7 +13,8 @@ from quorumquake.harness.explore.rounds.summary import code_of_search, summarise
 from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.fuzz.tally import read_result
-from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
+from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, RunFolder, write_whole
+from quorumquake.harness.stored.searches import PROGRAMS, RUNS_IN_MEMORY, TALLY, kind_of_search, search_folder_at
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
 from quorumquake.reports.drill.result import DRILL_RESULT
 from quorumquake.reports.explore.page import SearchOverview

@@ -3,11 +3,13 @@
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, read_tally
+from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.config.options import SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.fuzz.tally import FuzzTally, read_result
+from quorumquake.harness.history.run_folder import FUZZ_RESULT
+from quorumquake.harness.stored.searches import TALLY
 from quorumquake.reports.compare.lockstep import LockstepSearches, merge_searches
 from quorumquake.reports.fuzz.result import FuzzResult
 

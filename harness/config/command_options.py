@@ -121,7 +121,7 @@ class CheckOptions(HistoryOptions, DetailedOutput):
 
 
 @dataclass(frozen=True, kw_only=True)
-class GuaranteeOptions(Output):
+class GuaranteeOptions(DetailedOutput):
     """What ``quorumquake guarantees`` tests."""
 
     only: tuple[str, ...] = check_option(

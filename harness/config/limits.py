@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final, Literal, Self
 
+import msgspec
+
 from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.figure import Figure
@@ -88,3 +90,33 @@ class Limit:
         if self.allows(worst):
             return "holds", worst
         return "unknown" if self.allows(best) else "broken", best
+
+
+class LimitOutcome(msgspec.Struct, frozen=True):
+    """Whether a limit holds in every run.
+
+    Attributes:
+        text: the limit as the user wrote it.
+        column: the measure, which is a column in a drill.
+        why: a phrase with the worst figure, or with what is unknown; a limit on all failures adds their number.
+        rows: the verdict for each failure that counts.
+        margin: how far the worst figure is from the bound, such as ``12 s to spare``; empty if that is unknown.
+    """
+
+    text: str
+    column: str
+    verdict: Verdict
+    why: str
+    rows: dict[str, str] = {}
+    margin: str = ""
+
+    @property
+    def sentence(self) -> str:
+        """The limit with its verdict, its margin and the reason, without a full stop."""
+        verdict = "holds" if self.verdict == "holds" else f"is {self.verdict}"
+        return f"{self.text} {verdict}{self.margin and f', {self.margin}'}: {self.why}"
+
+
+def margin_words(verdict: str, distance: str) -> str:
+    """Return the margin of a limit with this verdict, given the distance between its bound and the worst figure."""
+    return {"holds": f"{distance} to spare", "broken": f"missed by {distance}"}.get(verdict, "")

@@ -120,6 +120,7 @@ class Verdict(msgspec.Struct):
         shortfall: set if the checker's only doubts are too few operations or faults, or too little time. It stays unset
             if anything looked wrong. A search may forgive such a doubt, and no other.
         doubts: the values of ``Doubt`` that the note puts into words. A note may also have other reasons.
+        measures: the figures that a gate can limit, by the names in ``Declaration.measures``.
     """
 
     checker: str
@@ -134,6 +135,7 @@ class Verdict(msgspec.Struct):
     assumed: list[str] = []
     shortfall: bool | msgspec.UnsetType = msgspec.UNSET
     doubts: list[str] = []
+    measures: dict[str, float] | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
         """Unset ``shortfall`` if it is false or the verdict is valid, so that the JSON omits it."""

@@ -28,6 +28,7 @@ from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.drill.comparison import comparison_document
+from quorumquake.reports.drill.in_suite import DrillConclusion, SidesConclusion
 from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.progress import LiveLine
@@ -80,14 +81,16 @@ def drill(
     *of_sides, last = entries.values()
     code = write_for_ci(outcomes | entries, junit_file, last.code, tested_words(parts), markdown_file=markdown)
     if not as_text:
-        show(as_json(last.comparison or last.drill))
+        show(as_json(last.comparison if isinstance(last, SidesConclusion) else last.drill))
         return code
     for name, entry in zip("AB", of_sides, strict=False):
-        if entry.drill and (entry.code not in (ExitCode.VALID, ExitCode.INTERRUPTED) or entry.drill.limits):
+        if isinstance(entry, DrillConclusion) and (
+            entry.code not in (ExitCode.VALID, ExitCode.INTERRUPTED) or entry.drill.limits
+        ):
             show(f"side {name}:\n{screen_text(drill_document(entry.drill))}\n")
-    if last.comparison:
+    if isinstance(last, SidesConclusion):
         show(screen_text(comparison_document(last.comparison)))
-    elif last.drill:
+    else:
         show(screen_text(drill_document(last.drill)))
     return code
 

@@ -9,7 +9,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.tally import followed
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -21,6 +20,7 @@ from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFold
 from quorumquake.harness.records.drill.table import ROW_NAME
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.records import unverifiable
+from quorumquake.harness.stored.searches import followed
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_of
 from quorumquake.reports.document.publish import write_page

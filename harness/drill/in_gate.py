@@ -4,18 +4,56 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from quorumquake.harness.campaigns.batch import tested_words
+from quorumquake.harness.campaigns.parts import Part, in_turn
 from quorumquake.harness.config.command_options import DRILL, LOAD_OF_DRILL
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.text import count
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.plan import PlannedDrill
-from quorumquake.harness.drill.versus import plan_sides
+from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.campaigns.conclusion import Conclusion
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.terminal.console import say
 
 _KEYS: Final = {name: DRILL[name] for name in ("only", "repeat", "versus", "judge")} | LOAD_OF_DRILL
 _OTHER_KEYS: Final = ("limits", "scenario")
 _UPGRADE: Final = "upgrade"
+
+
+class Drills(Part):
+    """Drills as a part of a suite. ``title`` is what announcements call the suite."""
+
+    why_alone = "drills run one at a time, because they measure time"
+
+    def __init__(self, title: str, drills: Sequence[PlannedDrill]) -> None:
+        self._title = title
+        self._drills = drills
+        self.repetitions = self._repeats()
+
+    def announce(self) -> None:
+        """Say what each drill tests."""
+        for drill in self._drills:
+            what = "a side B of that drill" if drill.against else "a drill"
+            say(f"{self._title} has {what} with {count(drill.repeats, 'repeat')}: {tested_words([drill.first])}")
+            for note in drill.notes:
+                say(note)
+
+    def open(self) -> None:
+        """Create the folder of each drill, and let its runs record there."""
+        for drill in self._drills:
+            drill.open_folder()
+        self.repetitions = self._repeats()
+
+    def conclude(self, outcomes: Mapping[str, RunOutcome]) -> Mapping[str, Conclusion]:
+        """Return the table of each drill, and each comparison of two sides."""
+        return conclude_drills(self._drills, outcomes)
+
+    def _repeats(self) -> list[dict[str, RunSpec]]:
+        return in_turn(drill.runs_by_repeat() for drill in self._drills)
 
 
 def plan_drills(

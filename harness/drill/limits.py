@@ -5,12 +5,12 @@ from typing import ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.harness.config.limits import WORST_FIRST, Limit, Unit, Verdict
+from quorumquake.harness.config.limits import WORST_FIRST, Limit, LimitOutcome, Unit, Verdict, margin_words
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.records.drill.table import Row, Service
 from quorumquake.reports.drill.columns import COLUMNS
-from quorumquake.reports.drill.result import FailureSummary, LimitOutcome, Repeat, margin_words
+from quorumquake.reports.drill.result import FailureSummary, Repeat
 from quorumquake.reports.drill.summary import amount_words, bounds_words, figure_of, rows_of
 
 

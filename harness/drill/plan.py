@@ -27,6 +27,7 @@ from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.drill.columns import COLUMNS
+from quorumquake.reports.drill.in_suite import DrillConclusion
 from quorumquake.reports.drill.result import DRILL_RESULT, WORKLOAD, DrillResult
 
 
@@ -127,12 +128,12 @@ def _names_of_rows(options: Mapping[str, Any], files: Sequence[WrittenRow], limi
     return [*own, *of_files]
 
 
-def as_outcome(result: DrillResult) -> RunOutcome:
+def as_outcome(result: DrillResult) -> DrillConclusion:
     """Return the table of a drill as an entry beside the outcomes of runs."""
     unmet = [limit for limit in result.limits if limit.verdict != "holds"]
     reasons = {limit.text: f"{limit.text}, but {limit.why}" for limit in unmet}
     has_anomaly = any(repeat.code == ExitCode.ANOMALY for repeat in result.repeats)
-    return RunOutcome(
+    return DrillConclusion(
         result.code,
         result.folder,
         result.headline,

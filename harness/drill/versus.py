@@ -25,6 +25,7 @@ from quorumquake.nemesis.drill import PlannedFailure
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import try_writing, write_page
 from quorumquake.reports.drill.comparison import comparison_document
+from quorumquake.reports.drill.in_suite import DrillConclusion, SidesConclusion
 from quorumquake.reports.drill.result import DrillComparison, DrillResult
 
 COMPARISON_PAGE: Final = "comparison.html"  # both are in the folder of side B
@@ -94,23 +95,27 @@ def _notes_on_repeats(repeats: int, tests: int) -> Iterator[str]:
         yield f"one outlier can prevent a judgement; to rule that out, give --repeat {safe}{fewer}"
 
 
-def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOutcome]) -> dict[str, RunOutcome]:
+def conclude_drills(
+    drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOutcome]
+) -> dict[str, DrillConclusion | SidesConclusion]:
     """Judge each drill by its runs among the outcomes. Return an entry for each table and each comparison, by name."""
     results = {drill.name: drill.conclude(outcomes) for drill in drills}
-    entries = {name: as_outcome(result) for name, result in results.items()}
+    entries: dict[str, DrillConclusion | SidesConclusion] = {
+        name: as_outcome(result) for name, result in results.items()
+    }
     for drill in drills:
         if drill.against:
             entries[f"{drill.name} against A"] = _compared_entry(results[drill.against.name], results[drill.name])
     return entries
 
 
-def _compared_entry(a: DrillResult, b: DrillResult) -> RunOutcome:
+def _compared_entry(a: DrillResult, b: DrillResult) -> SidesConclusion:
     """Return the comparison as an entry beside the outcomes of runs. A worse B is a broken limit, not an anomaly."""
     comparison = _conclude_sides(a, b)
     has_anomaly = any(repeat.code == ExitCode.ANOMALY for repeat in (*a.repeats, *b.repeats))
     words = comparison.headline
     broken = [words] if comparison.code == ExitCode.ANOMALY and not has_anomaly else []
-    return RunOutcome(comparison.code, "", words, words, broken_limits=broken, comparison=comparison)
+    return SidesConclusion(comparison.code, "", words, words, broken_limits=broken, comparison=comparison)
 
 
 def _conclude_sides(a: DrillResult, b: DrillResult) -> DrillComparison:

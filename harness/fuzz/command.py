@@ -9,7 +9,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.releases import CALLS_SINCE, REQUESTS_SINCE
 from quorumquake.harness.campaigns.batch import announce_notes, write_for_ci
-from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, reserved, with_release
+from quorumquake.harness.campaigns.tally import continued, reserved, with_release
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FIXED_IN_FUZZ, FUZZ, FuzzOptions
@@ -24,11 +24,12 @@ from quorumquake.harness.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.fuzz.request_session import RequestSession
 from quorumquake.harness.fuzz.session import FuzzSession
 from quorumquake.harness.fuzz.tally import FuzzTally
-from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.run_folder import FUZZ_RESULT, RunFolder
 from quorumquake.harness.records.fuzz.request_steps import BASIC
 from quorumquake.harness.records.fuzz.request_steps import KINDS as REQUEST_KINDS
 from quorumquake.harness.records.fuzz.steps import KINDS, SUBSCRIBE, Program
 from quorumquake.harness.run.servers import fields_of_run, with_topology_read
+from quorumquake.harness.stored.searches import PROGRAMS, TALLY, followed, kind_of_search
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_facts, fuzz_text, outcomes_of
 from quorumquake.reports.terminal.console import as_json, say, show
@@ -106,6 +107,8 @@ def _continued(folder: Path, file: Path | None, typed: Mapping[str, Any]) -> Fuz
         raise UsageError(f"--resume continues a search, so it does not go together with {file}")
     if kind_of_search(folder) not in ("", PROGRAMS):
         raise UsageError(f"{folder} has a search of explore: continue it with `quorumquake explore --resume`")
+    if (folder / FUZZ_RESULT).exists() and not (folder / TALLY).exists():
+        raise UsageError(f"{folder} has no {TALLY}: fuzz repeated a file there, or was too old to keep one")
     return continued(folder, FuzzTally, FIXED_IN_FUZZ, typed)
 
 

@@ -8,11 +8,12 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import go_source
-from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
+from quorumquake.harness.campaigns.tally import Count, Tally, read_tally
 from quorumquake.harness.fuzz.requests.standalone import source_of
-from quorumquake.harness.history.run_folder import REPORT, write_whole
+from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, write_whole
 from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
+from quorumquake.harness.stored.searches import TALLY
 from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import render_fuzz

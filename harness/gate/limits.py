@@ -6,16 +6,16 @@ from typing import ClassVar, Final, NamedTuple, Self
 
 from msgspec.structs import replace
 
-from quorumquake.harness.config.limits import WORST_FIRST, Limit, Unit, Verdict
+from quorumquake.harness.config.capabilities import CAPABILITIES
+from quorumquake.harness.config.limits import WORST_FIRST, Limit, LimitOutcome, Unit, Verdict, margin_words
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.figure import PERCENTILES
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.records.reach import ROWS, Reach, total_reach
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.drill.result import LimitOutcome, margin_words
 from quorumquake.reports.drill.summary import amount_words, figure_words
+from quorumquake.reports.gate.shortfall import Shortfall
 from quorumquake.reports.statistics.measures import (
-    BACKUP_LAG,
     READ_LATENCIES,
     STALENESS,
     THROUGHPUT,
@@ -29,7 +29,7 @@ _RECOVERY: Final = "recovery"  # a run may have nothing to recover from, so one 
 _UNMEASURED: Final = {  # why a run may lack any other measure
     **dict.fromkeys((*PERCENTILES, "unavailable", THROUGHPUT, UNANSWERED), "the history has no operations to measure"),
     **dict.fromkeys((*READ_LATENCIES, STALENESS), "no such read was measured; see --read-from and --zones"),
-    BACKUP_LAG: "the run had no --backups",
+    **{name: why for declaration in CAPABILITIES.values() for name, why in declaration.measures.items()},
     WRITES_DOWN: "the history names no keys that were written to TiKV",
 }
 _OTHER_UNITS: Final[Mapping[str, Unit]] = {THROUGHPUT: "rate", UNANSWERED: "share"}
@@ -96,16 +96,16 @@ class Requirement(NamedTuple):
         return f"{row_name(self.row)}: {found:,} seen, {self.least:,} required" if found < self.least else ""
 
 
-def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, RunOutcome]:
+def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, Shortfall]:
     """Return an "unknown" outcome for each release whose runs had too few required events, such as flushes.
 
     ``groups`` has the runs by release. The keys of the result are ``require, RELEASE``.
     """
-    found: dict[str, RunOutcome] = {}
+    found: dict[str, Shortfall] = {}
     for release, outcomes in groups.items():
         reach = total_reach(outcome.reach for outcome in outcomes if outcome.reach)
         if missing := [words for requirement in required if (words := requirement.shortfall(reach))]:
-            found[", ".join(filter(None, ("require", release)))] = RunOutcome(
+            found[", ".join(filter(None, ("require", release)))] = Shortfall(
                 ExitCode.UNKNOWN,
                 "",
                 "Unknown: the runs did not reach what the gate requires",
@@ -115,12 +115,12 @@ def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutc
     return found
 
 
-def unmeasured(limits: Sequence[GateLimit], groups: Mapping[str, Sequence[RunOutcome]]) -> dict[str, RunOutcome]:
+def unmeasured(limits: Sequence[GateLimit], groups: Mapping[str, Sequence[RunOutcome]]) -> dict[str, Shortfall]:
     """Return an "unknown" outcome ``limits, RELEASE`` for each release whose runs never measured a limited recovery."""
     missing = [
         f"{limit.text}, but no run had a fault to recover from" for limit in limits if limit.measure == _RECOVERY
     ]
-    outcome = RunOutcome(ExitCode.UNKNOWN, "", "A limit was not tested", "; ".join(missing), missing=missing)
+    outcome = Shortfall(ExitCode.UNKNOWN, "", "A limit was not tested", "; ".join(missing), missing=missing)
     return {
         ", ".join(filter(None, ("limits", release))): outcome
         for release, outcomes in groups.items()
@@ -155,7 +155,7 @@ def _excuse(run: RunOutcome) -> str:
     return f"the machine was crowded: {run.crowding}" if run.crowding else run.harness_limit
 
 
-def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
+def limited(outcome: RunOutcome, limits: Sequence[GateLimit]) -> RunOutcome:
     """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
 
     A valid outcome fails if a limit is broken. It becomes unknown if it lacks the measure of a limit, or has only

@@ -8,6 +8,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.releases import REQUESTS_SINCE
+from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.config.command_options import FUZZ
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
 from quorumquake.harness.config.options import RUN, SERVERS
@@ -19,6 +20,7 @@ from quorumquake.harness.fuzz.trial import ProgramTrial, with_enough_stores
 from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
 from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.terminal.console import say
 
 _KEYS: Final = {
     **{name: RUN[name] for name in ("time-limit", "keyspace")},
@@ -33,19 +35,6 @@ _TIME_LIMIT_S: Final = 600.0
 
 class LockstepTrial(ProgramTrial):
     """Sends the same single requests to two versions."""
-
-    @property
-    def name(self) -> str:
-        """Its name among the runs of the gate."""
-        return f"lockstep, {self.options['version']} against {self.options['against']}"
-
-    @property
-    def announcement(self) -> str:
-        """A sentence that says what the trial will do."""
-        limit = length(round(self.options["time-limit"] * SECOND))
-        return (
-            f"first, {self.options['version']} and {self.options['against']} get the same single requests for {limit}"
-        )
 
     def carry_out(self) -> RunOutcome:
         """Carry out the search. Move the findings that do not fail the gate from ``findings`` to ``reported``."""
@@ -62,10 +51,21 @@ class LockstepTrial(ProgramTrial):
         )
 
 
-def plan_lockstep(
-    table: Mapping[str, Any], versions: Sequence[str], of_runs: Mapping[str, Any], seed: int
-) -> LockstepTrial:
-    """Return the trial that a table asks for. It records beside the runs of the last version, where ``compare`` looks.
+class Lockstep(Part):
+    """The search in lockstep, as the first trial of a suite."""
+
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        self.options = options
+        self.trials = {f"lockstep, {options['version']} against {options['against']}": LockstepTrial(None, options)}
+
+    def announce(self) -> None:
+        """Say what the search will do."""
+        limit = length(round(self.options["time-limit"] * SECOND))
+        say(f"first, {self.options['version']} and {self.options['against']} get the same single requests for {limit}")
+
+
+def plan_lockstep(table: Mapping[str, Any], versions: Sequence[str], of_runs: Mapping[str, Any], seed: int) -> Lockstep:
+    """Return the part that a table asks for. It records beside the runs of the last version, where ``compare`` looks.
 
     Args:
         table: the content of ``[lockstep]``.
@@ -88,7 +88,7 @@ def plan_lockstep(
     options["out"] = str(Path(of_runs.get("out", RUN["out"].default)) / versions[-1])
     options = with_enough_stores(options)
     _require_fitting(options)
-    return LockstepTrial(None, options)
+    return Lockstep(options)
 
 
 def _require_fitting(options: Mapping[str, Any]) -> None:

@@ -1,70 +1,54 @@
-"""What a gate adds to the outcomes of its runs: the runs that its budget has dropped, and its stored result."""
+"""The suite of a gate, which stores its result beside its runs."""
 
 import os
 import secrets
-from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from msgspec.structs import replace
-
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.campaigns.suite import Outputs, Suite
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
-from quorumquake.harness.core.text import count
-from quorumquake.harness.gate.file import GateFile
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports.campaigns.many_runs import outcomes_headline
+from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.gate.result import GATES, SUFFIX, GateEntry, GateResult
-from quorumquake.reports.terminal.first_screen import some_of
 
 
-def dropped_by_budget(gate: GateFile, rounds: Sequence[Mapping[str, RunSpec]], done: int) -> dict[str, RunOutcome]:
-    """Return the entry ``budget`` if only the first ``done`` repetitions ran.
+@dataclass(kw_only=True)
+class StoredGate(Suite):
+    """A suite that stores its result below ``out``. That says "unknown" at first, in case the gate is killed.
 
-    The entry is unknown if the file asked for a dropped run, by ``seeds`` or by the ``repeat`` of a drill.
-    """
-    dropped = {name: spec for specs in rounds[done:] for name, spec in specs.items()}
-    if not dropped:
-        return {}
-    is_named = gate.seeds is not None or any(spec.drill for spec in dropped.values())
-    seeds = list(dict.fromkeys(str(spec.seed) for spec in dropped.values()))
-    allowed = f"The budget of {gate.budget} allowed {count(done, 'repetition')} of {len(rounds)}"
-    summary = f"{allowed}, and dropped {some_of(seeds, 'seeds ' if seeds[1:] else 'seed ')}."
-    headline = f"{'Unknown: the' if is_named else 'The'} budget dropped {count(len(dropped), 'run')}"
-    code = ExitCode.UNKNOWN if is_named else ExitCode.VALID
-    return {"budget": RunOutcome(code, "", headline, summary, dropped=list(dropped))}
-
-
-class StoredGate:
-    """The file with a gate's result below ``out``. It says "unknown" at first, in case the gate is killed.
-
-    Raises:
-        EnvironmentFailure: the file cannot be written.
+    Attributes:
+        file: the gate file, as the user named it.
+        limits: its limits, as the user wrote them.
     """
 
-    def __init__(self, out: Path, file: Path, tested: str, limits: list[str]) -> None:
+    file: Path
+    out: Path
+    limits: list[str]
+    _path: Path = field(init=False)
+
+    def open(self) -> None:
+        """Store the unknown result, and open the parts."""
         stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
-        self._out = out
-        self._path = out / GATES / f"{stamp}-{secrets.token_hex(2)}{SUFFIX}"
-        self._result = GateResult(str(file), ExitCode.UNKNOWN, "The gate has not ended", tested, limits)
+        self._path = self.out / GATES / f"{stamp}-{secrets.token_hex(2)}{SUFFIX}"
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise EnvironmentFailure(f"cannot make a folder in {out}: {error.strerror}") from None
-        RunFolder.write_json(self._path, self._result)
+            raise EnvironmentFailure(f"cannot make a folder in {self.out}: {error.strerror}") from None
+        self._store(ExitCode.UNKNOWN, "The gate has not ended", [])
+        super().open()
 
-    def conclude(self, outcomes: Mapping[str, RunOutcome], code: ExitCode) -> ExitCode:
-        """Store the outcomes. Return ``code``, or at least ENVIRONMENT if that fails."""
-        entries = [
-            GateEntry(
-                name, outcome.verdict, outcome.headline, outcome.summary, outcome.folder and self._below(outcome.folder)
-            )
-            for name, outcome in outcomes.items()
-        ]
-        result = replace(self._result, code=code, headline=outcomes_headline(outcomes), entries=entries)
-        return try_writing(lambda: RunFolder.write_json(self._path, result), code)
+    def publish(self, result: SuiteResult, outputs: Outputs) -> ExitCode:
+        """Publish the result, and store it. The exit code is at least ENVIRONMENT if that fails."""
+        code = super().publish(result, outputs)
+        entries = [self._entry(name, outcome) for name, outcome in result.outcomes.items()]
+        return try_writing(lambda: self._store(code, result.headline, entries), code)
 
-    def _below(self, folder: str) -> str:
-        return os.path.relpath(folder, self._out)
+    def _entry(self, name: str, outcome: RunOutcome) -> GateEntry:
+        folder = outcome.folder and os.path.relpath(outcome.folder, self.out)
+        return GateEntry(name, outcome.verdict, outcome.headline, outcome.summary, folder)
+
+    def _store(self, code: ExitCode, headline: str, entries: list[GateEntry]) -> None:
+        RunFolder.write_json(self._path, GateResult(str(self.file), code, headline, self.tested, self.limits, entries))

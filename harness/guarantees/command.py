@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import secrets
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -11,39 +10,127 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api.backups import NoSharedFolder
-from quorumquake.harness.campaigns.batch import announce_notes, cluster_words, run_all
-from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.campaigns.batch import announce_notes, cluster_words
+from quorumquake.harness.campaigns.parts import Part
+from quorumquake.harness.campaigns.suite import Outputs, Suite, run_suite
+from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.library_facts import BeyondDriver
-from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_options
-from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
+from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.text import count, either, upper_first
-from quorumquake.harness.guarantees.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
+from quorumquake.harness.core.text import count, upper_first
+from quorumquake.harness.guarantees.promises import DEEP_GUARANTEES, GUARANTEES, Guarantee
+from quorumquake.harness.guarantees.verdict import judge_promise
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client
 from quorumquake.harness.run.servers import options_of_topology
 from quorumquake.harness.run.stored import features_of
-from quorumquake.nemesis.fault import Wording
-from quorumquake.nemesis.registry import ALL, wording_of
-from quorumquake.reports.campaigns.many_runs import effort_facts, known_in, missed_by_all
+from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.campaigns.conclusion import Conclusion
+from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.publish import try_writing
 from quorumquake.reports.guarantees.result import NOT_APPLICABLE, NOT_TESTED, GuaranteeRow
-from quorumquake.reports.guarantees.views import LiveTable, headline, render_guarantees
-from quorumquake.reports.terminal.console import as_json, say, show
-from quorumquake.reports.words.known import known_labels
+from quorumquake.reports.guarantees.views import PROMISES, PromiseTable, guarantees_document
+from quorumquake.reports.terminal.console import say
 from quorumquake.reports.words.run_facts import merged_facts, run_facts
 from quorumquake.reports.words.verdicts import tested_cluster
 from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistakes, workload_class
 
-OWN: Final = frozenset({"only", "max-recovery", "format"})  # options that runs do not have
+OWN: Final = frozenset({"only", "max-recovery", "format", "details", "jobs"})  # options that runs do not have
 
 
-def guarantees(typed: Mapping[str, Any]) -> ExitCode:
+class Promises(Part):
+    """The runs that test each chosen promise. ``typed`` has the options of ``quorumquake guarantees``.
+
+    Attributes:
+        common: the options that all runs share.
+        tested: the cluster, in words.
+        folder: the folder with the runs, after ``open``.
+
+    Raises:
+        UsageError: there is no promise of that name, or an option is wrong.
+    """
+
+    def __init__(self, typed: Mapping[str, Any]) -> None:
+        self._chosen = _choose(typed)
+        if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
+            raise unknown_name("application mistake", bug, mistakes())
+        named = _named(self._chosen, typed)
+        if "nemesis" in typed and not typed.get("hosts") and not cluster_in(typed).in_kubernetes:
+            raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
+        self.common = {"seed": secrets.randbits(32)} | {name: typed[name] for name in typed if name not in OWN}
+        self.folder = Path()
+        self._rows: list[GuaranteeRow] = []
+        self._specs: dict[str, dict[str, RunSpec]] = {}  # by promise, and then by the name of the run
+        for name, guarantee in self._chosen.items():
+            specs = list(_specs(guarantee, self.common, typed.get("max-recovery")))
+            row = GuaranteeRow(
+                name, guarantee.promise, guarantee.attempt, guarantee.broken, tested=cluster_words(specs)
+            )
+            self._rows.append(row)
+            if reason := _why_unsupported(specs) or _why_too_risky(guarantee, typed):
+                row.verdict, row.reason = NOT_TESTED if name in named else NOT_APPLICABLE, reason
+                continue
+            _check_plans(specs, self.common)
+            self._specs[name] = {
+                f"{name}, run {number}" if specs[1:] else name: spec for number, spec in enumerate(specs, start=1)
+            }
+        self.tested = self._rows[0].tested
+        self.trials = {name: RunTrial(spec) for name, spec in self._runs()}
+
+    def _runs(self) -> Iterator[tuple[str, RunSpec]]:
+        return (run for specs in self._specs.values() for run in specs.items())
+
+    def announce(self) -> None:
+        """Say what will be tested, with which configuration, and why a promise has no run."""
+        specs = [spec for _, spec in self._runs()]
+        where = tested_cluster(specs[0].cluster) + used_client(specs[0]) if specs else ""
+        say(f"testing {count(len(self._rows), 'promise')}{where}, seed {self.common['seed']}")
+        announce_notes([make_cluster(spec) for spec in specs if spec.docker], specs)
+        for row in self._rows:
+            if row.name not in self._specs:
+                say(f"{row.name} is {row.verdict}: {row.reason}")
+
+    def open(self) -> None:
+        """Create the folder, and let the runs record there."""
+        out = Path(self.common.get("out", RUN["out"].default))
+        self.folder = RunFolder.create(out, "guarantees", f"seed{self.common['seed']}").path
+        self.trials = {name: RunTrial(dataclasses.replace(spec, out=str(self.folder))) for name, spec in self._runs()}
+
+    def conclude(self, outcomes: Mapping[str, RunOutcome]) -> Mapping[str, Conclusion]:
+        """Judge each promise by its runs."""
+        for row in self._rows:
+            if runs := [outcomes[name] for name in self._specs.get(row.name, ())]:
+                judge_promise(row, self._chosen[row.name], runs, self.folder)
+        return {PROMISES: PromiseTable.of(self._rows)}
+
+
+@dataclasses.dataclass(kw_only=True)
+class _Guarantees(Suite):
+    """The suite of the command. Its JSON has only the promises, and its folder gets that JSON and a page."""
+
+    promises: Promises
+
+    def publish(self, result: SuiteResult, outputs: Outputs) -> ExitCode:
+        folder, common = self.promises.folder, self.promises.common
+        table = result.conclusions[PROMISES]
+        assert isinstance(table, PromiseTable)
+        runs = [RunFolder(Path(run.folder)) for run in result.runs.values() if run.folder]
+        facts = merged_facts(map(run_facts, runs)) | run_facts(RunFolder(folder))
+        options = public_options({name: common[name] for name in common if name not in ("out", *facts)})
+        document = guarantees_document(result, table, options, facts, is_simulated=cluster_in(common).simulated)
+        code = outputs.publish(dataclasses.replace(document, report=str(folder / REPORT)), table.rows, folder / REPORT)
+        return try_writing(lambda: write_whole(folder / "guarantees.json", msgspec.json.encode(table.rows)), code)
+
+
+def guarantees(
+    typed: Mapping[str, Any], junit: Path | None = None, *, markdown: Path | None = None, dry_run: bool = False
+) -> ExitCode:
     """Test the promises, print a table of them, and write it as a page.
 
     Returns:
@@ -51,71 +138,13 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
 
     Raises:
         UsageError: there is no promise of that name, or an option is wrong.
-        EnvironmentFailure: the page cannot be written.
     """
-    chosen = _choose(typed)
-    if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
-        raise unknown_name("application mistake", bug, mistakes())
-    named = _named(chosen, typed)
-    if "nemesis" in typed and not typed.get("hosts") and not cluster_in(typed).in_kubernetes:
-        raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
-    seed = typed.get("seed", secrets.randbits(32))
-    common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed}
-    rows = {
-        guarantee.name: GuaranteeRow(guarantee.name, guarantee.promise, guarantee.attempt, guarantee.broken)
-        for guarantee in chosen.values()
-    }
-    specs: dict[str, list[RunSpec]] = {}
-    for guarantee in chosen.values():
-        specs[guarantee.name] = list(_specs(guarantee, common, typed.get("max-recovery")))
-        rows[guarantee.name].tested = cluster_words(specs[guarantee.name])
-        if reason := _why_unsupported(specs[guarantee.name]) or _why_too_risky(guarantee, typed):
-            specs[guarantee.name] = []
-            rows[guarantee.name].verdict = NOT_TESTED if guarantee.name in named else NOT_APPLICABLE
-            rows[guarantee.name].reason = reason
-        _check_plans(specs[guarantee.name], common)
-    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
-    specs = {name: [dataclasses.replace(spec, out=str(folder)) for spec in own] for name, own in specs.items()}
-    _announce(len(chosen), [found[0] for found in specs.values() if found], seed)
-    outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}
-    with LiveTable(rows.values()) as table, processes(simulated=cluster_in(common).simulated) as executor:
-        for row in rows.values():
-            if not specs[row.name]:
-                table.update(row)
 
-        def note(run: str, outcome: RunOutcome) -> None:
-            name = run.partition(" ")[0]
-            outcomes[name].append(outcome)
-            _update(rows[name], chosen[name], outcomes[name], len(specs[name]), folder)
-            table.update(rows[name])
+    def plan() -> Suite:
+        promises = Promises(typed)
+        return _Guarantees(tested=promises.tested, parts=[promises], promises=promises)
 
-        try:
-            run_all({f"{name} {at}": spec for name in specs for at, spec in enumerate(specs[name])}, executor, note)
-        finally:
-            done = [outcome for of_promise in outcomes.values() for outcome in of_promise]
-            _write_results(folder, list(rows.values()), done, common)
-    return _present(folder, list(rows.values()), done, typed)
-
-
-def _write_results(folder: Path, rows: list[GuaranteeRow], done: list[RunOutcome], common: Mapping[str, Any]) -> None:
-    """Write the page and the JSON. ``common`` has the options that all runs share."""
-    runs = [RunFolder(Path(outcome.folder)) for outcome in done if outcome.folder]
-    facts = merged_facts(run_facts(run) for run in runs) | run_facts(RunFolder(folder))
-    options = public_options({name: common[name] for name in common if name not in ("seed", "out", *facts)})
-    write_whole(folder / REPORT, render_guarantees(rows, common["seed"], options, facts).encode())
-    write_whole(folder / "guarantees.json", msgspec.json.encode(rows))
-
-
-def _present(folder: Path, rows: list[GuaranteeRow], done: list[RunOutcome], typed: Mapping[str, Any]) -> ExitCode:
-    """Print the result, and return the exit code."""
-    for entry in known_in(done):
-        say(f"warning: {warning}" if (warning := entry.warning()) else f"known: {entry.name}: {entry.words(len(done))}")
-    if typed.get("format") == "json":
-        show(as_json(rows))
-    else:
-        show(_summary(rows, done, folder / REPORT, is_simulated=cluster_in(typed).simulated))
-    untested = [ExitCode.UNKNOWN for row in rows if row.verdict == NOT_TESTED or not done]
-    return worst_code([*(outcome.code for outcome in done), *untested])
+    return run_suite(plan, typed, junit, markdown, dry_run=dry_run)
 
 
 def _named(chosen: Mapping[str, Guarantee], typed: Mapping[str, Any]) -> set[str]:
@@ -142,30 +171,6 @@ def _check_plans(specs: Sequence[RunSpec], common: Mapping[str, Any]) -> None:
     if common.keys() & {"upgrade-to", *ACCESS}:
         for spec in specs:
             plan_run(spec)
-
-
-def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
-    """Say what will be tested, and with which configuration."""
-    where = tested_cluster(specs[0].cluster) + used_client(specs[0]) if specs else ""
-    say(f"testing {count(promises, 'promise')}{where}, seed {seed}")
-    announce_notes([make_cluster(spec) for spec in specs if spec.docker], specs)
-
-
-def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path, *, is_simulated: bool) -> str:
-    """Return the final text of ``guarantees``: the overall result and the path of the report.
-
-    It also names server events, such as flushes, that no run caused. It suggests ``--only`` if a promise was not
-    tested, and ``--cluster docker`` if the cluster was simulated.
-    """
-    versions = effort_facts(runs).get("versions", "")
-    tested = f"tested: {', '.join(filter(None, (rows[0].tested, versions)))}"
-    lines = ["", headline(rows), tested, *filter(None, [missed_by_all(runs)])]
-    others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
-    if others and any(row.verdict == NOT_TESTED for row in rows):
-        lines.append(f"to test the others alone: --only {','.join(others)}")
-    if is_simulated:
-        lines.append(f"the cluster was simulated; to test a real TiKV: {DOCKER} --version TAG")
-    return "\n".join([*lines, f"report: {page}"])
 
 
 def _choose(typed: Mapping[str, Any]) -> dict[str, Guarantee]:
@@ -230,42 +235,3 @@ def _why_too_risky(guarantee: Guarantee, typed: Mapping[str, Any]) -> str:
     if not guarantee.risk or cluster_in(typed).owned or guarantee.name in typed.get("only", ()):
         return ""
     return f"{guarantee.risk} To test it on your cluster, give --only {guarantee.name}."
-
-
-def _update(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:
-    """Update a promise's row of the table, with its verdict and faults, from the outcomes of its runs so far.
-
-    ``runs`` is the number of planned runs: the promise holds only when all have ended. The row has the paths of the
-    runs relative to ``folder``.
-    """
-    row.runs = [str(Path(outcome.folder).relative_to(folder)) for outcome in outcomes if outcome.folder]
-    row.faults = dict(sum((Counter(outcome.faults) for outcome in outcomes), Counter()))
-    own = Counter({kind: sum(outcome.info_errors.get(kind, 0) for outcome in outcomes) for kind in WORKLOAD_FAULTS})
-    verified = Counter(row.faults) + own
-    row.fault_words = _in_words(verified)
-    row.assumed = list(dict.fromkeys(phrase for outcome in outcomes for phrase in outcome.assumed))
-    row.versions = effort_facts(outcomes).get("versions", "")
-    row.known = known_labels([known for outcome in outcomes for known in outcome.known])
-    worst = worst_code([outcome.code for outcome in outcomes])
-    row.reason = next(outcome for outcome in outcomes if outcome.code == worst).summary
-    if worst != ExitCode.VALID or len(outcomes) == runs:
-        row.verdict = {ExitCode.VALID: "holds", ExitCode.ANOMALY: "broken"}.get(worst, "unknown")
-    if row.verdict == "holds" and guarantee.faults and not any(verified[kind] for kind in guarantee.faults):
-        missing = either([_wording(kind)[0] for kind in guarantee.faults])
-        row.verdict = NOT_TESTED
-        row.reason = (
-            f"No {missing} was verified, and the promise needs one: "
-            "use --cluster docker or --hosts, or choose the other promises with --only."
-        )
-
-
-def _wording(kind: str) -> Wording:
-    return WORKLOAD_FAULTS.get(kind) or wording_of(kind)
-
-
-def _in_words(faults: Mapping[str, int]) -> str:
-    """Say how many faults there were, the most frequent first: ``3 crashes, 1 network failure``."""
-    numbers: Counter[Wording] = Counter()
-    for kind, number in faults.items():
-        numbers[_wording(kind)] += number
-    return ", ".join(count(number, *wording) for wording, number in numbers.most_common())

@@ -8,10 +8,10 @@ import msgspec
 
 from quorumquake.cluster.tikv.settings.auto_sync import MODE
 from quorumquake.cluster.tikv.setup.layout import replicas_of
-from quorumquake.harness.campaigns.batch import cluster_words, publish, run_trials
-from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.campaigns.batch import cluster_words
+from quorumquake.harness.campaigns.parts import Part
+from quorumquake.harness.campaigns.suite import Suite, run_suite
 from quorumquake.harness.campaigns.trial import RunTrial, Trial
-from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import ExitCode, require_names
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
@@ -25,40 +25,46 @@ from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.servers import with_topology_read
-from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
 
 SCENARIOS: Final = Path(__file__).parents[2] / "examples" / "tikv-bugs"  # a link in a checkout, a copy in a wheel
 LATE_NS: Final = SECOND  # a fault that begins later than this may miss the faults that it should overlap
 
 
-def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
-    """Run the named scenarios, or all, one after the other. Print their outcomes, and return the worst exit code.
-
-    A scenario whose faults this machine lacks has the exit code ENVIRONMENT, and the others still run.
+class PastBugs(Part):
+    """The scenarios with these names, or all. If this machine lacks the faults of one, the others still run.
 
     Raises:
         UsageError: a name or an option is wrong.
     """
-    files = {file.stem: file for file in sorted([*SCENARIOS.glob("*.toml"), *SCENARIOS.glob("*.json")])}
-    require_names("past bug", names, files)
-    options = {name: value for name, value in typed.items() if name != "format"}
-    trials = {name: _trial_of(files[name], options) for name in names or files}
-    outcomes: dict[str, RunOutcome] = {}
-    with LiveRuns(len(trials), details=True) as live, processes(simulated=False) as executor:
 
-        def on_end(name: str, outcome: RunOutcome) -> None:
-            outcomes[name] = unknown_without_sequence(name, outcome, trials[name])
-            live.end(name, outcomes[name])
+    def __init__(self, names: Sequence[str], options: Mapping[str, Any]) -> None:
+        files = {file.stem: file for file in sorted([*SCENARIOS.glob("*.toml"), *SCENARIOS.glob("*.json")])}
+        require_names("past bug", names, files)
+        self.trials = {name: _trial_of(files[name], options) for name in names or files}
 
-        run_trials(trials, executor, on_end)
-    output = output_of({**typed, "details": True})  # each scenario is another bug, so each needs its own verdict
-    return publish({name: outcomes[name] for name in trials}, output, junit_file, _tested(trials))
+    def judge(self, name: str, outcome: RunOutcome) -> RunOutcome:
+        """Make a valid outcome unknown if its sequence did not take place."""
+        return unknown_without_sequence(name, outcome, self.trials[name])
 
 
-def _tested(trials: Mapping[str, Trial]) -> str:
-    specs = [trial.spec for trial in trials.values() if isinstance(trial, RunTrial)]
-    return f"past bugs on {cluster_words(specs) if specs else 'a cluster in Docker'}"
+def past_bugs(
+    names: Sequence[str],
+    typed: Mapping[str, Any],
+    junit: Path | None,
+    *,
+    markdown: Path | None = None,
+    dry_run: bool = False,
+) -> ExitCode:
+    """Run the named scenarios, or all. Print their outcomes, and return the worst exit code. Raises UsageError."""
+
+    def plan() -> Suite:
+        part = PastBugs(names, {name: value for name, value in typed.items() if name not in ("format", "jobs")})
+        specs = [trial.spec for trial in part.trials.values() if isinstance(trial, RunTrial)]
+        return Suite(tested=f"past bugs on {cluster_words(specs) if specs else 'a cluster in Docker'}", parts=[part])
+
+    # Each scenario is another bug, so the screen shows the verdict of each.
+    return run_suite(plan, {**typed, "details": True}, junit, markdown, dry_run=dry_run)
 
 
 def _trial_of(file: Path, options: Mapping[str, Any]) -> Trial:

@@ -235,6 +235,10 @@ class Results(msgspec.Struct):
         """Return what a checker has measured; empty if it did not run."""
         return next((verdict.details for verdict in self.verdicts if verdict.checker == checker), {})
 
+    def measures(self) -> dict[str, float]:
+        """Return the figures of all verdicts that a gate can limit."""
+        return {name: figure for verdict in self.verdicts for name, figure in (verdict.measures or {}).items()}
+
     def counts(self) -> dict[str, int]:
         """Return the number of anomalies of each name, including those without an explanation."""
         total: Counter[str] = Counter()

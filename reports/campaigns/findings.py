@@ -1,11 +1,12 @@
 """The list of findings that each search prints, on its first screen and with ``--details``."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
+from quorumquake.reports.document.model import Level, Note
 from quorumquake.reports.terminal.first_screen import FirstScreen, fit
 from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.words.advice import advice_on
@@ -13,6 +14,27 @@ from quorumquake.reports.words.known_matches import KnownEntry
 
 _WIDTH: Final = 68  # of a line beside its status, on a terminal of 80 columns
 _LINES: Final = 2  # of a finding
+
+
+def finding_notes(findings: Sequence[ListedFinding]) -> Iterator[Note]:
+    """Yield a sentence for each finding, new ones first. The first screen leaves out the accepted ones."""
+    for listed in new_first(findings):
+        like = listed.finding.recognised.brief if listed.finding.recognised and not listed.is_accepted else ""
+        extent = listed.extent + (", only reported" if listed.finding.only_reported else "")
+        text = f"{listed.sentence} ({'; '.join(filter(None, (extent, like)))})"
+        yield Note(listed.status, text, level=Level.SUMMARY if listed.is_accepted else Level.SCREEN)
+
+
+def known_notes(entries: Sequence[KnownEntry], trial: str = "") -> Iterator[Note]:
+    """Yield a note for each accepted bug that occurred, and for each entry that needs attention.
+
+    ``trial`` is the noun for one trial of a campaign, such as ``round``; empty for one run.
+    """
+    for entry in entries:
+        if entry.covers:
+            where = f", in {count(entry.runs, trial)}" if trial else ""
+            yield Note("accepted" if trial else "known", _known_words(entry, where))
+        yield Note("warning", entry.warning())
 
 
 def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:

@@ -10,12 +10,15 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, length, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.system import machine_clock
-from quorumquake.reports.campaigns.many_runs import STYLES
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
 from quorumquake.reports.terminal.pace import Pace
 from quorumquake.reports.terminal.progress import LiveDisplay
 
 _TICK_S: Final = 1.0
+_STYLES: Final = frozendict(
+    {"valid": "green", "anomaly": "bold red", "broken limit": "bold red"}
+    | dict.fromkeys(("unknown", "failed", "interrupted"), "yellow")
+)
 
 
 class LiveRuns(LiveDisplay):
@@ -30,7 +33,7 @@ class LiveRuns(LiveDisplay):
         self._begun = machine_clock.monotonic()
         self._pace = Pace()
         self._runs = runs
-        self._ended: dict[str, list[str]] = {verdict: [] for verdict in STYLES}
+        self._ended: dict[str, list[str]] = {verdict: [] for verdict in _STYLES}
         self._lock = threading.Lock()
         self._closed = threading.Event()
         self._ticker = threading.Thread(target=self._keep_ticking, daemon=True)
@@ -78,7 +81,7 @@ class LiveRuns(LiveDisplay):
         table = Table("", "runs", "last", box=None, padding=(0, 2, 0, 0))
         for verdict, names in self._ended.items():
             if names:
-                table.add_row(Text(verdict, STYLES[verdict]), str(len(names)), Text(printable(names[-1])))
+                table.add_row(Text(verdict, _STYLES[verdict]), str(len(names)), Text(printable(names[-1])))
         left = self._runs - sum(map(len, self._ended.values()))
         table.add_row(Text("left", "dim"), str(left), Text(f"after {self._passed()}", "dim"))
         return table

@@ -1,35 +1,23 @@
-"""What many runs have found: their findings, warnings and effort added up, and the whole summary as text."""
+"""What many runs have found: their findings, warnings and effort, added up."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import CRASHES, Finding
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.harness.records.losses import is_permitted_loss
 from quorumquake.harness.records.reach import total_reach
-from quorumquake.reports.campaigns.findings import add_finding_lines
 from quorumquake.reports.campaigns.listed import ListedFinding
-from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_counts, verdict_of
-from quorumquake.reports.drill.result import LimitOutcome
-from quorumquake.reports.terminal.text_page import Page
+from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_counts
+from quorumquake.reports.document.model import Fact, Level, Text, facts
 from quorumquake.reports.words.advisory import advisory_title
 from quorumquake.reports.words.known_matches import KnownEntry, entries_of
-from quorumquake.reports.words.reach import missed_words
-from quorumquake.reports.words.release_bugs import KNOWN_BUGS
-from quorumquake.reports.words.verdicts import left_out_words, served_words
+from quorumquake.reports.words.reach import unseen_words
+from quorumquake.reports.words.verdicts import served_words
 
-STYLES: Final = {
-    "valid": "green",
-    "anomaly": "bold red",
-    "broken limit": "bold red",
-    "unknown": "yellow",
-    "failed": "yellow",
-    "interrupted": "yellow",
-}
-_OF_DRILLS: Final = {"broken limit": "; a drill broke a limit", "unknown": "; a drill is unknown"}
+_SHORT_KINDS: Final = 50  # characters; the first screen shows the kinds of faults only if they fit into a line
 _TEXT: Final = 1_000  # characters of an explanation
 
 
@@ -38,85 +26,9 @@ def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
     return f"{count(len(verdicts), 'run')}: {verdict_counts(Counter(verdicts), found)}"
 
 
-def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
-    """Return ``runs_headline`` for these runs, and say if they have missed what a gate or a drill requires."""
-    runs = [run for run in outcomes.values() if not (run.missing or run.drill or run.comparison or run.dropped)]
-    found = [finding.name for run in runs if run.verdict == "anomaly" for finding in run.findings]
-    missed = "; the gate requires more" if any(outcome.missing for outcome in outcomes.values()) else ""
-    if dropped := sum(len(outcome.dropped or ()) for outcome in outcomes.values()):
-        missed += f"; the budget dropped {dropped:,} more"
-    drills = {outcome.verdict for outcome in outcomes.values() if outcome.drill}
-    missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
-    compared = (entry.headline.removeprefix("Unknown: ") for entry in outcomes.values() if entry.comparison)
-    missed += "".join(f"; {headline.partition('; ')[0]}" for headline in compared)
-    losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
-    return runs_headline([run.verdict for run in runs], found) + missed + losses_words(losses)
-
-
 def losses_words(runs: int) -> str:
     """Return the end of a headline if this many runs have a permitted loss."""
     return f"; {count(runs, 'run')} lost transfers, which TiKV permits" if runs else ""
-
-
-def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:
-    """Name the server events that no valid run has seen or measured; empty if there are none."""
-    tables = [outcome.reach for outcome in outcomes if outcome.reach and outcome.code == ExitCode.VALID]
-    return missed_words(total_reach(tables), " in any valid run") if tables else ""
-
-
-def runs_text(
-    outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = "", limits: Sequence[LimitOutcome] = ()
-) -> str:
-    """Return a summary with the ``limits`` of a gate, and an explanation of each run that is not valid."""
-    page = Page()
-    page.add(
-        f"{outcomes_headline(outcomes)} (exit code {int(code)})",
-        style=STYLES[verdict_of(code)],
-    )
-    counts = Counter(name for outcome in outcomes.values() for name in outcome.anomalies)
-    if found := [f"{name} in {count(runs, 'run')}" for name, runs in counts.most_common()]:
-        page.add(f"found: {listed(found)}")
-    findings = findings_in(outcomes.values())
-    # The names above do not distinguish two crashes, or a known bug from a new one.
-    if any(row.finding.name in CRASHES or row.finding.recognised for row in findings):
-        add_finding_lines(page, findings)
-    for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
-        page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
-    interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
-    if interrupted:
-        page.add(f"{len(outcomes) - len(interrupted)} of {count(len(outcomes), 'run')} ended before the interruption")
-    left_out = Counter(name for outcome in outcomes.values() for name in outcome.left_out or ())
-    page.add(left_out_words([f"{name} in {count(runs, 'run')}" for name, runs in left_out.most_common()]))
-    page.add(missed_by_all(outcomes.values()))
-    for limit in limits:
-        page.add(f"limit: {limit.sentence}")
-    page.add(tested and f"tested: {tested}")
-    _add_remarks(page, list(outcomes.values()))
-    for name, outcome in outcomes.items():
-        if outcome.dropped or outcome.code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
-            page.blank()
-            page.add(f"{name}: {outcome.headline}")
-            page.add(printable(outcome.summary, _TEXT), indent=2)
-            for sentence in dict.fromkeys(
-                finding.recognised.sentence for finding in outcome.findings if finding.recognised
-            ):
-                page.add(sentence, indent=2)
-            if outcome.folder:
-                page.verbatim("  report", outcome.report)
-    _add_known(page, outcomes)
-    return page.text().rstrip("\n")
-
-
-def _add_remarks(page: Page, outcomes: Sequence[RunOutcome]) -> None:
-    """Add the findings that are only reported, the warnings, and how hard the runs have tested."""
-    for row in reported_in(outcomes):
-        page.add(f"{row.status}: {reported_phrase(row.finding)}; {row.where}")
-    for warning in warnings_in(outcomes):
-        page.add(f"{warning.name}: {printable(warning.text, _TEXT)}")
-    for line in bugs_lines(outcomes):
-        page.add(f"{KNOWN_BUGS}: {printable(line, _TEXT)}")
-    for name, text in effort_facts(outcomes).items():
-        page.add(f"{name}: {printable(text, _TEXT)}")
 
 
 def findings_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
@@ -180,35 +92,35 @@ def effort_facts(outcomes: Iterable[RunOutcome]) -> dict[str, str]:
     done = [effort.ok for effort in efforts]
     shares = [effort.served_share for effort in efforts if effort.served_share is not None]
     worst = " in the worst run" if len(shares) > 1 and min(shares) < 1 else ""
-    facts = {
+    texts = {
         "versions": "; ".join(dict.fromkeys(effort.versions for effort in efforts if effort.versions)),
         "operations": f"{sum(done):,} ok" + (f"; {min(done):,} in the run with the fewest" if len(done) > 1 else ""),
         "served": served_words(min(shares)) + worst if shares else "",
     }
-    return {name: text for name, text in facts.items() if text}
+    return {name: text for name, text in texts.items() if text}
+
+
+def coverage_facts(runs: Sequence[RunOutcome]) -> Iterator[Fact]:
+    """Yield how hard these runs have tested: their effort, their faults, and what they have not reached."""
+    yield from facts(effort_facts(runs))
+    faults = sum((Counter(run.faults) for run in runs), Counter[str]())
+    kinds = ", ".join(f"{times:,} {kind}" for kind, times in faults.most_common())
+    aside = Text(kinds, is_aside=True, level=Level.SCREEN if len(kinds) <= _SHORT_KINDS else Level.SUMMARY)
+    if faults or any(run.effort for run in runs):
+        yield Fact("faults", [f"{faults.total():,} verified", aside] if faults else "none verified")
+    left_out: dict[int, list[str]] = {}
+    for name, times in Counter(name for run in runs for name in run.left_out or ()).most_common():
+        left_out.setdefault(times, []).append(name)
+    if phrases := [f"{listed(names)} in {count(times, 'run')}" for times, names in left_out.items()]:
+        advice = Text(". Raise --time-limit, or name them with --nemesis.", level=Level.DETAILS)
+        yield Fact("not tested", [f"{'; '.join(phrases)}, for lack of time", advice])
+    if tables := [run.reach for run in runs if run.reach and run.code == ExitCode.VALID]:
+        yield Fact("not seen", unseen_words(total_reach(tables)))
 
 
 def known_in(outcomes: Iterable[RunOutcome]) -> list[KnownEntry]:
     """Return the entries of ``--known``, each with its matches added up over these runs."""
     return entries_of([outcome.known for outcome in outcomes])
-
-
-def _add_known(page: Page, outcomes: Mapping[str, RunOutcome]) -> None:
-    entries = known_in(outcomes.values())
-    if entries:
-        page.blank()
-    for entry in entries:
-        if entry.covers:
-            page.add(f"known: {entry.name}: {entry.words(len(outcomes))}")
-            page.add(entry.example, indent=2)
-    for warning in filter(None, (entry.warning() for entry in entries)):
-        page.add(f"warning: {warning}", style="yellow")
-
-
-def tested_facts(outcomes: Mapping[str, RunOutcome], tested: str) -> dict[str, str]:
-    """Return by name what was tested, and which versions real servers have reported."""
-    facts = {"tested": tested, "versions": effort_facts(outcomes.values()).get("versions", "")}
-    return {name: printable(fact, _TEXT) for name, fact in facts.items() if fact}
 
 
 def remarks_of(outcome: RunOutcome) -> list[str]:

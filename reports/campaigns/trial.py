@@ -12,7 +12,6 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.reach import Reach
 from quorumquake.harness.records.results import AcceptedAnomaly
-from quorumquake.reports.drill.result import DrillComparison, DrillResult
 from quorumquake.reports.statistics.measures import Basis
 
 _VERDICTS: Final[Mapping[int, str]] = {
@@ -63,25 +62,21 @@ class RunOutcome(msgspec.Struct):
         headline: the verdict in one line.
         summary: the reasons in a sentence or two.
         faults: how many faults of each kind were verified.
-        measures: what ``reports.statistics.measures.measure`` returns.
+        measures: the figures that limits can bound, by name.
         took_s: how long the run took, in real seconds.
-        broken_limits: the limits of a gate that a valid run has broken, each in a sentence.
+        broken_limits: the limits that a valid run has broken, each in a sentence.
         known: the entries of ``--known``, with the anomalies of this run that they describe.
         assumed: what a valid verdict assumes or leaves unchecked. The headline names it, too.
         info_errors: how many operations of unknown outcome ended with each error.
         reach: what the servers did during the run.
-        missing: what a gate requires and its runs did not reach. Set only in the extra outcome for these requirements.
         left_out: the nemeses of ``all`` for which the run had no time.
         findings: why it is not valid.
         states: how often a run in memory reached each of ``cluster.sim.states.STATES``.
         reported: the broken rules that do not count for the verdict.
         warnings: whatever else qualifies the verdict.
         effort: how hard the run has tested; unset if the trial has no run folder.
-        drill: the table and the limits of a drill. Set only in the extra outcome that judges all runs of the drill.
-        comparison: set only in the extra outcome that compares the two sides of a drill.
         crowding: as in ``Results``.
         only_fell_short: set if a trial of a search is unknown, but saw nothing wrong.
-        dropped: the names of the runs that a gate's budget dropped. Set only in the extra outcome for the budget.
         bases: the upper bound of each latency among the ``measures``, and the operations that it covers.
         harness_limit: how the harness fell behind the rate, as a clause; empty if it did not.
         planted: the value of ``--bug``, if the run had one.
@@ -100,18 +95,14 @@ class RunOutcome(msgspec.Struct):
     assumed: list[str] = []
     info_errors: dict[str, int] = {}
     reach: Reach | msgspec.UnsetType = msgspec.UNSET
-    missing: list[str] | msgspec.UnsetType = msgspec.UNSET
     left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
     findings: list[Finding] = []
     states: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
     reported: list[Finding] | msgspec.UnsetType = msgspec.UNSET
     warnings: list[RunWarning] | msgspec.UnsetType = msgspec.UNSET
     effort: Effort | msgspec.UnsetType = msgspec.UNSET
-    drill: DrillResult | msgspec.UnsetType = msgspec.UNSET
-    comparison: DrillComparison | msgspec.UnsetType = msgspec.UNSET
     crowding: str | msgspec.UnsetType = msgspec.UNSET
     only_fell_short: bool | msgspec.UnsetType = msgspec.UNSET
-    dropped: list[str] | msgspec.UnsetType = msgspec.UNSET
     bases: dict[str, Basis] = {}
     harness_limit: str = ""
     planted: str | msgspec.UnsetType = msgspec.UNSET

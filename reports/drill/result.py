@@ -7,7 +7,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.config.limits import Verdict
+from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.records.drill.table import Table
@@ -102,36 +102,6 @@ class Repeat(msgspec.Struct, frozen=True):
     def crowding_in(self, failure: str) -> str:
         """Say how others crowded the machine during the run with this failure; empty if they did not."""
         return "" if failure in self.calm_rows else self.crowding
-
-
-class LimitOutcome(msgspec.Struct, frozen=True):
-    """Whether a limit holds in every repeat.
-
-    Attributes:
-        text: the limit as the user wrote it.
-        column: a key of ``COLUMNS``; for a gate's limit on ordinary runs, the measure.
-        why: a phrase with the worst figure, or with what is unknown; a limit on all failures adds their number.
-        rows: the verdict for each failure that counts.
-        margin: how far the worst figure is from the bound, such as ``12 s to spare``; empty if that is unknown.
-    """
-
-    text: str
-    column: str
-    verdict: Verdict
-    why: str
-    rows: dict[str, str] = {}
-    margin: str = ""
-
-    @property
-    def sentence(self) -> str:
-        """The limit with its verdict, its margin and the reason, without a full stop."""
-        verdict = "holds" if self.verdict == "holds" else f"is {self.verdict}"
-        return f"{self.text} {verdict}{self.margin and f', {self.margin}'}: {self.why}"
-
-
-def margin_words(verdict: str, distance: str) -> str:
-    """Return the margin of a limit with this verdict, given the distance between its bound and the worst figure."""
-    return {"holds": f"{distance} to spare", "broken": f"missed by {distance}"}.get(verdict, "")
 
 
 class DrillResult(msgspec.Struct, frozen=True):

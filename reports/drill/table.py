@@ -4,12 +4,13 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.core.text import listed
 from quorumquake.reports.document.model import Block, Fact, Level, Note, Paragraph, Row, Section, Table, Text, Words
 from quorumquake.reports.drill.columns import COLUMNS
 from quorumquake.reports.drill.detail import detail_blocks
 from quorumquake.reports.drill.lines import NOT_RUN, Cell, Line, brief_remarks, measured_runs
-from quorumquake.reports.drill.result import LimitOutcome, Repeat
+from quorumquake.reports.drill.result import Repeat
 
 SIMULATION: Final = Note("simulated", "These seconds come from a simulation, and say nothing about a real TiKV.")
 _EXACTNESS: Final = (

@@ -4,10 +4,8 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.harness.core.text import printable, upper_first
+from quorumquake.harness.core.text import upper_first
 
-WAITING: Final = "testing"
-_REASON: Final = 300  # characters of a reason in a table
 NOT_APPLICABLE: Final = "not applicable"
 NOT_TESTED: Final = "not tested"  # its fault did not happen, or the user named a promise that is not applicable
 WITHOUT_FAULTS: Final = ", without faults"
@@ -20,7 +18,7 @@ class GuaranteeRow(msgspec.Struct):
         name: its name in ``--only``.
         attempt: what clients did, besides the faults.
         broken: what would break the promise.
-        verdict: ``holds``, ``broken``, ``unknown``, ``not tested``, ``not applicable`` or ``testing``.
+        verdict: ``holds``, ``broken``, ``unknown``, ``not tested`` or ``not applicable``.
         reason: the reason for the verdict, in a sentence or two.
         faults: how many faults of each kind were verified.
         runs: the run folders, relative to the folder of the page.
@@ -34,7 +32,7 @@ class GuaranteeRow(msgspec.Struct):
     promise: str
     attempt: str
     broken: str
-    verdict: str = WAITING
+    verdict: str = "unknown"
     reason: str = ""
     faults: dict[str, int] = {}
     runs: list[str] = []
@@ -51,12 +49,12 @@ class GuaranteeRow(msgspec.Struct):
 
     @property
     def shown_reason(self) -> str:
-        """The reason for the table. For a promise that holds or is still tested, the caveats take its place."""
-        if self.verdict not in ("holds", WAITING):
-            return printable(self.reason, _REASON)
+        """The reason for the table. For a promise that holds, the caveats take its place."""
+        if self.verdict != "holds":
+            return self.reason
         calm = "The cluster itself had no faults." if self.fault_words and not self.faults else ""
         known = f"Apart from what is known: {self.known}." if self.known else ""
-        assumed = (f"{upper_first(printable(phrase, _REASON))}." for phrase in self.assumed)
+        assumed = (f"{upper_first(phrase)}." for phrase in self.assumed)
         return " ".join(filter(None, (calm, *assumed, known)))
 
     @property

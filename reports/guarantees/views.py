@@ -1,75 +1,121 @@
-"""The table of promises: on the terminal while they are tested, and as a page."""
+"""The table of promises, and the document of ``guarantees``."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+import dataclasses
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Self
 
-from rich.table import Table
-from rich.text import Text
-
+from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import count
-from quorumquake.reports.guarantees.result import (
-    NOT_APPLICABLE,
-    NOT_TESTED,
-    WAITING,
-    WITHOUT_FAULTS,
-    GuaranteeRow,
+from quorumquake.harness.core.text import count, lower_first
+from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.reports.campaigns.conclusion import Conclusion
+from quorumquake.reports.campaigns.suite import SuiteResult, suite_document
+from quorumquake.reports.document.model import (
+    Block,
+    Case,
+    Document,
+    Fact,
+    Level,
+    Note,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    Text,
+    file_link,
+    verdict_text,
 )
-from quorumquake.reports.pages.render import render_page
-from quorumquake.reports.terminal.progress import LiveDisplay
+from quorumquake.reports.guarantees.result import NOT_APPLICABLE, NOT_TESTED, WITHOUT_FAULTS, GuaranteeRow
 
-_STYLES: Final = {
-    "holds": "green",
-    "broken": "bold red",
-    "unknown": "yellow",
-    NOT_TESTED: "yellow",
-    NOT_APPLICABLE: "dim",
-    WAITING: "dim",
-}
+PROMISES: Final = "promises"  # the name of the table in a suite
+_STATES: Final = frozendict({"holds": "passed", "broken": "failure", NOT_APPLICABLE: "skipped"})
 
 
-class LiveTable(LiveDisplay):
-    """Shows the table on standard error. Where that is no terminal, each promise gets a line when it is decided."""
+class PromiseTable(Conclusion, kw_only=True):
+    """The verdict on each promise. The table is unknown if a promise was not tested, or none is applicable."""
 
-    def __init__(self, rows: Iterable[GuaranteeRow]) -> None:
-        super().__init__(stays=True)
-        self._rows = list(rows)
-        self._said: dict[str, str] = {}  # the verdict of each promise that has its line
+    rows: list[GuaranteeRow]
 
-    def update(self, row: GuaranteeRow) -> None:
-        """Show a guarantee's changed row: redraw the table on a terminal, or print a line if the verdict is new."""
-        is_said = row.verdict == self._said.get(row.name, WAITING)
-        self._said[row.name] = row.verdict
-        verdict = (
-            row.verdict.ljust(len(NOT_APPLICABLE)) if row.shown_verdict == row.verdict else f"{row.shown_verdict}:"
-        )
-        line = f"{verdict} {row.promise} {row.shown_reason}"
-        self._show("" if is_said else line.rstrip())
+    @classmethod
+    def of(cls, rows: list[GuaranteeRow]) -> Self:
+        """Return the table of these rows. Each run has its own exit code, so a broken promise needs none here."""
+        verdicts = {row.verdict for row in rows}
+        code = ExitCode.UNKNOWN if NOT_TESTED in verdicts or verdicts == {NOT_APPLICABLE} else ExitCode.VALID
+        untested = " ".join(f"{row.name}: {row.reason}" for row in rows if row.verdict == NOT_TESTED)
+        return cls(code, "", headline(rows), untested, rows=rows)
 
-    def _table(self) -> Table:
-        table = Table("", "promise, and what tried to break it", box=None, padding=(0, 2, 0, 0))
-        for row in self._rows:
-            lines = [Text(row.promise)]
-            if row.shown_reason:
-                lines.append(Text(row.shown_reason))
-            if row.verdict not in (WAITING, NOT_APPLICABLE):
-                lines.append(Text(row.shown_faults, "dim"))
-            table.add_row(Text(row.shown_verdict, _STYLES[row.verdict]), Text("\n").join([*lines, Text()]))
-        return table
+    def clause(self) -> str:
+        """Name the first broken promise, or count those that hold."""
+        return lower_first(self.headline)
+
+    def blocks(self, name: str) -> Sequence[Block]:
+        """Return the table, and for the page a section on each promise."""
+        del name
+        rows = [
+            Row(
+                [
+                    [Text(row.promise, link=f"#{row.name}"), Text(row.shown_faults, is_aside=True)],
+                    verdict_text(row.shown_verdict),
+                ],
+                row.shown_reason,
+            )
+            for row in self.rows
+        ]
+        return [Table(["promise, and what tried to break it", "verdict"], rows), *map(_section, self.rows)]
+
+    def cases(self, name: str) -> Sequence[Case]:
+        """Return a test for each promise."""
+        return [
+            Case(
+                f"{name}: {row.name}",
+                _STATES.get(row.verdict, "error"),
+                row.verdict,
+                row.reason,
+                output=[row.promise, row.shown_faults],
+                group="guarantees",
+            )
+            for row in self.rows
+        ]
 
 
-def render_guarantees(
-    rows: Sequence[GuaranteeRow], seed: int, options: Mapping[str, Any], facts: Mapping[str, str]
-) -> str:
-    """Return the table as an HTML page. ``options`` are those that the user chose; for ``facts`` see ``run_facts``."""
-    verdicts = {row.verdict for row in rows} - {NOT_APPLICABLE}
-    if "broken" in verdicts:
-        code = ExitCode.ANOMALY
-    elif verdicts == {"holds"}:
-        code = ExitCode.VALID
-    else:
-        code = ExitCode.UNKNOWN
-    return render_page("guarantees/page", headline(rows), code, rows=rows, seed=seed, options=options, facts=facts)
+def _section(row: GuaranteeRow) -> Section:
+    reports = [Text(f"report of {run.replace('/', ' ')}", link=file_link(f"{run}/{REPORT}")) for run in row.runs]
+    blocks = [
+        Paragraph(verdict_text(row.shown_verdict)),
+        Paragraph(row.reason),
+        Fact("what clients did", row.attempt),
+        Fact("what would break it", row.broken),
+        Fact("faults", row.shown_faults if row.runs else ""),
+        *(Fact("evidence", report) for report in reports),
+    ]
+    return Section(row.promise, blocks, anchor=row.name, level=Level.PAGE)
+
+
+def guarantees_document(
+    result: SuiteResult,
+    table: PromiseTable,
+    options: Mapping[str, Any],
+    facts: Mapping[str, str],
+    *,
+    is_simulated: bool,
+) -> Document:
+    """Return the document of the suite, with the promises as its headline, and with the next steps.
+
+    ``options`` are those that the user chose; for ``facts`` see ``run_facts``.
+    """
+    document = suite_document(result)
+    tested = [row.name for row in table.rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
+    blocks = list(document.blocks)
+    if tested and any(row.verdict == NOT_TESTED for row in table.rows):
+        blocks.append(Note("next", f"To test the others alone: `--only {','.join(tested)}`"))
+    if is_simulated:
+        blocks.append(Note("next", f"The cluster was simulated. To test a real TiKV: `{DOCKER} --version TAG`"))
+    about = [
+        "promises of a payment system",
+        *(f"{name} {value}" for name, value in options.items()),
+        *(f"{name}: {fact}" for name, fact in facts.items()),
+    ]
+    return dataclasses.replace(document, headline=table.headline, blocks=blocks, about=about)
 
 
 def headline(rows: Sequence[GuaranteeRow]) -> str:

@@ -5,7 +5,6 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.backups.checker import NAME as BACKUPS
 from quorumquake.checkers.run.latencies import Latencies, Timing
 from quorumquake.checkers.run.reads import WAYS, ReadStatistics
 from quorumquake.checkers.run.stats import Stats
@@ -18,7 +17,6 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.statistics.overview import Overview
 
 WRITES_DOWN: Final = "write-outage"
-BACKUP_LAG: Final = "backup-lag"
 THROUGHPUT: Final = "throughput"
 UNANSWERED: Final = "unanswered"
 ANSWERED_P50: Final = "answered-p50"
@@ -99,12 +97,6 @@ def harness_limit(spec: RunSpec, timing: Timing) -> str:
     if spec.simulated or not timing.missed:
         return ""
     return f"the harness did not keep the rate: {count(timing.missed, 'operation')} never began, with clients free"
-
-
-def measure_lag(results: Results) -> dict[str, float]:
-    """Return the worst lag of the log backup in seconds, as ``BACKUP_LAG``; nothing without backups."""
-    lags = results.details_of(BACKUPS).get("lags_ns")
-    return {BACKUP_LAG: max(lag for _, lag in lags) / SECOND} if lags else {}
 
 
 def measure_writes(results: Results) -> dict[str, float]:

@@ -18,7 +18,8 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.fuzz.tally import FuzzTally, read_result
-from quorumquake.harness.gate.command import GateLimit, read_gate
+from quorumquake.harness.gate.file import read_gate
+from quorumquake.harness.gate.limits import GateLimit
 from quorumquake.harness.gate.lockstep import plan_lockstep
 from quorumquake.reports.fuzz.result import FuzzFinding
 from tests.compat.conftest import HERE, call
@@ -234,4 +235,4 @@ def test_the_options_in_a_file_are_used():
 def test_a_gate_has_its_limit_and_its_search_in_lockstep():
     gate = read_gate(STORED / "gate.toml")
     assert [GateLimit.read(each).bound for each in gate.limits] == [120]
-    assert "v8.5.3" in plan_lockstep(gate.lockstep, gate.versions, gate.options, 1).announcement
+    assert "v8.5.3" in plan_lockstep(gate.lockstep, gate.versions, gate.options, 1).options["against"]

@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.tally import TALLY, continued, read_tally, write_tally
+from quorumquake.harness.campaigns.tally import continued, read_tally, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.rounds.draw import draw_next
 from quorumquake.harness.explore.rounds.summary import summarise_search
 from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
+from quorumquake.harness.stored.searches import TALLY
 from tests.compat.test_searches_and_evidence import as_json, is_kept, renamed
 
 FILES = Path(__file__).parent / "files"

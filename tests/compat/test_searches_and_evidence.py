@@ -6,7 +6,7 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.tally import TALLY, read_tally
+from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.rounds.draw import draw_next
@@ -16,6 +16,7 @@ from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.fuzz.steps import Program
+from quorumquake.harness.stored.searches import TALLY
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import render_fuzz
 from tests.compat.conftest import call

@@ -17,12 +17,13 @@ from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
-from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
+from quorumquake.harness.campaigns.job_plan import plan_jobs
 from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_heading
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import fix_words, link_label
+from quorumquake.harness.explore.rounds.command import demand_of_round
 from quorumquake.harness.explore.rounds.deep_run import round_spec
 from quorumquake.harness.explore.rounds.draw import draw_sample
 from quorumquake.harness.explore.rounds.left_out import TRIGGERS
@@ -279,7 +280,7 @@ def unseen_findings() -> str:
 def job_plans() -> str:
     """Return what ``explore --dry-run`` prints on a machine with eight cores."""
     sample = RoundOrder(0, draw_sample(RoundsTally(1, None, {})), 90, {})
-    plan = plan_jobs(Capacity(tuple(range(8)), 30 * GB), Demand.of_round(round_spec(sample)))
+    plan = plan_jobs(Capacity(tuple(range(8)), 30 * GB), demand_of_round(round_spec(sample)))
     return "```text\n" + "\n".join(plan.lines()) + "\n```\n"
 
 

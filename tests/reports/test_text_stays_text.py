@@ -12,15 +12,14 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.records.results import AcceptedAnomaly
-from quorumquake.reports.campaigns.ci_output import annotate_github, junit
 from quorumquake.reports.campaigns.live_runs import LiveRuns
-from quorumquake.reports.campaigns.many_runs import runs_text
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.figures import plots
 from quorumquake.reports.selftest.result import PlantedBugRow
 from quorumquake.reports.selftest.views import write_table
 from quorumquake.reports.terminal.console import code_cell, say, show, table_row, text_cell
 from tests.support.properties import examples
+from tests.support.suites import annotate_github, runs_details, runs_junit
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"
 CONTROL = "\x1b]0;title\x07\r\n::error::x ##[error]y \x9b"
@@ -61,9 +60,8 @@ def test_what_only_github_renders_is_escaped():
 @pytest.mark.parametrize("text", [MARKUP, CONTROL], ids=["markup", "control"])
 def test_the_summary_of_a_job(summary, text):
     annotate_github(outcomes_with(text))
-    cells = cells_of(summary.read_text(encoding="utf-8"))
-    assert cells[4:7] == [escaped(text), "anomaly", escaped(f"{text}. {text}")]
-    assert cells[9] == f"{escaped(text)} (lost)"
+    cells = cells_of(summary.read_text(encoding="utf-8"), ("text", "code_inline"))
+    assert {escaped(text), f"Anomaly: {escaped(text)}: {escaped(text)}", f"{escaped(text)} (lost)"} <= set(cells)
 
 
 @pytest.mark.usefixtures("summary")
@@ -82,8 +80,8 @@ def test_the_table_of_bugs(tmp_path):
 
 @pytest.mark.parametrize("text", [MARKUP, CONTROL], ids=["markup", "control"])
 def test_junit(text):
-    suite = ET.fromstring(junit(outcomes_with(text)))
-    assert [case.get("name") for case in suite] == [escaped(text), f"known: {escaped(text)} (lost)"]
+    suite = ET.fromstring(runs_junit(outcomes_with(text)))
+    assert [case.get("name") for case in suite.iter("testcase")] == [escaped(text), f"known: {escaped(text)} (lost)"]
 
 
 def test_the_line_of_a_run_has_no_markup_of_rich(capsys):
@@ -96,7 +94,7 @@ def test_printed_text_has_no_commands(capsys):
     say(CONTROL)
     show(CONTROL)
     guarded(lambda: invoke(["run", "bank", "--config", "a\n::error::x ##[error]y"]))
-    show(runs_text(outcomes_with("::error::x"), ExitCode.ANOMALY))
+    show(runs_details(outcomes_with("::error::x")))
     for line in "".join(capsys.readouterr()).split("\n"):
         assert line.isprintable()
         assert not re.search(r"^\s*::|##\[", line)
@@ -106,7 +104,7 @@ def test_a_page_keeps_its_colours(capsys, monkeypatch):
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
-    page = runs_text(outcomes_with("a"), ExitCode.ANOMALY)
+    page = runs_details(outcomes_with("a"))
     show(page)
     assert "\x1b[" in page
     assert capsys.readouterr().out == page + "\n"

@@ -7,6 +7,8 @@ from quorumquake.harness.config.capabilities.declaration import Declaration, Opt
 from quorumquake.harness.config.option_table import DOCKER, check_option
 from quorumquake.harness.config.option_types import FLAG
 
+BACKUP_LAG: Final = "backup-lag"  # the worst lag of the log backup
+
 
 @dataclass(frozen=True, kw_only=True)
 class BackupOptions(OptionGroup):
@@ -28,6 +30,7 @@ DECLARATION: Final = Declaration(
     options=BackupOptions,
     searched=("backups",),
     features=("harness.backups.feature:Backups",),
+    measures=frozendict({BACKUP_LAG: "the run had no --backups"}),
     proofs=("checkers.shipped.backups:PROOFS",),
     sections=("reports.backups.section:backup_sections",),
     stories=("reports.backups.story:tell_log_backup",),

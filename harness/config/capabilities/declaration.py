@@ -51,6 +51,7 @@ class Declaration(NamedTuple):
         options: the options that it adds to a run.
         searched: those of them that ``explore`` takes too, and keeps in all its runs.
         reserved: those of them that only its own command takes.
+        measures: the seconds in its verdicts that a gate can limit: each name, and why a run may lack that figure.
         features: subclasses of ``Feature``, which act in a run. A ``RecordedCheck`` has the record and the checkers.
         proofs: mappings from the id of a shipped finding to its ``Proof``; see ``checkers.shipped``.
         sections: functions from the results and the run folder to sections of the report. They run for every report.
@@ -64,6 +65,7 @@ class Declaration(NamedTuple):
     options: type[OptionGroup] | None = None
     searched: tuple[str, ...] = ()
     reserved: tuple[str, ...] = ()
+    measures: frozendict[str, str] = frozendict()
     features: tuple[str, ...] = ()
     proofs: tuple[str, ...] = ()
     sections: tuple[str, ...] = ()

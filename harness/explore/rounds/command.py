@@ -16,7 +16,7 @@ from quorumquake.harness.campaigns.job_plan import Demand
 from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
-from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, with_release, write_tally
+from quorumquake.harness.campaigns.tally import continued, reserved, with_release, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
@@ -32,6 +32,7 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.text import count
+from quorumquake.harness.explore.folder import new_folder
 from quorumquake.harness.explore.rounds.aiming import describe_aims
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.corpus import Corpus
@@ -56,6 +57,7 @@ from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.harness.stored.own_code import WORKLOAD, code_in
+from quorumquake.harness.stored.searches import followed
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.explore.page import write_search_page
 from quorumquake.reports.explore.rounds import RoundsSummary
@@ -64,6 +66,7 @@ from quorumquake.reports.terminal.console import as_json, say, say_notes, show
 from quorumquake.reports.words.verdicts import planned_faults
 
 _TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
+_ADDED_STORES: Final = 3  # a round may draw more stores than the options of the search have
 
 
 def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
@@ -98,7 +101,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample, tally.diff)
         spec = round_spec(sample)
-        demand = Demand.of_round(spec, in_lockstep=bool(tally.lockstep))
+        demand = demand_of_round(spec, in_lockstep=bool(tally.lockstep))
         jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials), overlap=not limits.until_found)
         tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
         tally.themes = dict(common.themes)
@@ -152,7 +155,7 @@ def _preview(tally: RoundsTally, options: ExploreOptions, limits: Limits) -> Exi
     """Print at what the search would aim, and how its jobs would share the machines."""
     with without_engine(lambda _: None):  # the survey names these assumptions
         sample = _checked_sample(tally)
-        demand = Demand.of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
+        demand = demand_of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
     if tally.diff:
         say(describe_aims(tally.diff))
     with workers(options.scheduler, simulated=False) as machines:
@@ -258,3 +261,8 @@ def survey(
 
 def _in_all(offers: Sequence[Sequence[str]]) -> tuple[str, ...]:
     return tuple(name for name in offers[0] if all(name in offer for offer in offers))
+
+
+def demand_of_round(sample: RunSpec, *, in_lockstep: bool = False) -> Demand:
+    """Return the demand of a search, given the run of a usual round. A round in lockstep has two clusters."""
+    return Demand.largest([Demand.of(sample, added_stores=_ADDED_STORES), Demand.of(sample, 1 + in_lockstep)])

@@ -10,17 +10,19 @@ from typing import Any, Final
 from quorumquake.harness.campaigns.batch import run_trials, write_for_ci
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved
+from quorumquake.harness.campaigns.tally import continued, reserved
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.campaigns.workers import workers
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_SIMULATION, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.explore.folder import new_folder
 from quorumquake.harness.explore.simulated.draw import RunSearch
 from quorumquake.harness.explore.simulated.source import SimulatedRuns
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.run.plan import plan_run, spec_of
+from quorumquake.harness.stored.searches import followed
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.explore.page import write_search_page

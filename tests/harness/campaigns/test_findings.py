@@ -25,14 +25,13 @@ from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.campaigns.ci_output import junit
-from quorumquake.reports.campaigns.many_runs import runs_text
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.reports.fuzz.crash import Crash
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import outcomes_of
 from tests.support.programs import program_of
+from tests.support.suites import runs_details, runs_junit
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 
@@ -109,10 +108,10 @@ def test_one_panic_is_one_finding_in_every_campaign(log, last, findings):
     seeds = {
         str(at): RunOutcome(ExitCode.ANOMALY, "", "", "", findings=findings_of(run)) for at, run in enumerate(runs)
     }
-    assert runs_text(seeds, ExitCode.ANOMALY).count("new: ") == findings
+    assert runs_details(seeds).count("\nnew: ") == findings
 
     fuzzed = fuzz_with(*exits, has_program=True)
-    assert len(fuzzed.listed()) == len(ET.fromstring(junit(outcomes_of(fuzzed))).findall("*/failure")) == findings
+    assert len(fuzzed.listed()) == len(ET.fromstring(runs_junit(outcomes_of(fuzzed))).findall("*/failure")) == findings
 
     programs = [fuzz_with(exits[1], has_program=True), fuzz_with(exits[2], has_program=False)]
     summary = searched(findings_of(runs[0]), *(outcome_of_programs(program).findings for program in programs))
@@ -161,4 +160,4 @@ def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_fir
     assert ("2 rounds" in lines[0], "resembles a-bug" in lines[1], "peer.rs:10" in lines[2]) == (True, True, True)
     assert max(map(len, lines[:8])) <= 80
     assert KNOWN.link in text
-    assert len(ET.fromstring(junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3
+    assert len(ET.fromstring(runs_junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3

@@ -9,6 +9,7 @@ import pytest
 from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.explore.rounds.command import demand_of_round
 from quorumquake.harness.fuzz.lockstep import servers_of
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.memory import GB
@@ -82,7 +83,7 @@ def test_jobs_share_no_core_and_no_address_even_in_lockstep(demand, jobs):
 
 def test_the_demand_counts_the_second_cluster_the_debug_information_and_the_preload():
     usual, kept = spec(), spec(**{"debug-info": "keep"})
-    alone, both = (Demand.of_round(spec(kv=5), in_lockstep=in_lockstep) for in_lockstep in (False, True))
+    alone, both = (demand_of_round(spec(kv=5), in_lockstep=in_lockstep) for in_lockstep in (False, True))
     assert both.memory > alone.memory
     assert both.addresses > alone.addresses
     assert Demand.of(kept).memory > Demand.of(usual).memory + 5 * GB

@@ -27,6 +27,7 @@ from quorumquake.harness.system.memory import GB
 from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.harness.campaigns.tasks import whereabouts
+from tests.support.suites import PROCESSES
 
 DEMAND = Demand(4 * GB, 18, "198.18.0.0/24")
 LARGE = Capacity(tuple(range(16)), 100 * GB, is_local=False)
@@ -43,6 +44,8 @@ LARGE = Capacity(tuple(range(16)), 100 * GB, is_local=False)
         ("run bank --seeds 1-2 --jobs 2", "--jobs needs --cluster docker"),
         ("run bank --cluster docker --jobs 2", "--jobs needs --seeds or --repeat"),
         ("gate gate.toml --jobs 2", "--jobs needs --cluster docker"),
+        ("guarantees --only transfers --jobs 2", "--jobs needs --cluster docker"),
+        ("guarantees --only transfers --cluster pd://127.0.0.1:1 --dry-run --jobs 2", "--jobs needs --cluster docker"),
     ],
 )
 def test_a_wrong_use_of_the_option_is_one_sentence(tmp_path, monkeypatch, capsys, words, message):
@@ -99,8 +102,8 @@ def test_a_gate_fills_its_jobs_with_several_repetitions(tmp_path, monkeypatch, c
     monkeypatch.setattr(jobs, "measure_capacity", lambda: LARGE)
     monkeypatch.setattr(jobs, "engine_answers", lambda: True)
     monkeypatch.setattr(slots, "_entered", [Slot()])
-    monkeypatch.setattr(gate, "processes", lambda *, simulated, jobs: ThreadPoolExecutor(jobs))
-    monkeypatch.setattr(gate, "announce_notes", lambda *_: None)
+    monkeypatch.setattr(PROCESSES, lambda *, simulated, jobs: ThreadPoolExecutor(jobs))
+    monkeypatch.setattr("quorumquake.harness.campaigns.suite.announce_notes", lambda *_: None)
     file = tmp_path / "gate.toml"
     file.write_text('workloads = ["bank", "set"]\nnemesis = ["none"]\nseeds = "1-4"\n[options]\ncluster = "docker"')
     with without_engine(print):

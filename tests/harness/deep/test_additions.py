@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.cli import commands
-from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 
@@ -41,7 +40,8 @@ def test_only_a_run_with_time_for_slow_elections_draws_a_long_tick():
 
 def test_each_of_several_seeds_draws_its_own_tick(monkeypatch):
     specs = []
-    monkeypatch.setattr(commands, "run_many", lambda _spec, seeded, *_, **__: specs.extend(seeded) or ExitCode.VALID)
+    monkeypatch.setattr(commands, "many_runs", lambda _spec, seeded, _times: specs.extend(seeded))
+    monkeypatch.setattr(commands, "run_suite", lambda plan, *_: plan())
     typed = {"cluster": "docker", "client": "client-go", "deep": True, "time-limit": 180.0}
     unused = dict.fromkeys(("config", "repeat", "junit", "scenario", "save_scenario"))
     commands.run("bank", typed, dry_run=False, seeds=[1, SLOW_SEED], **unused)

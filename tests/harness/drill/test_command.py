@@ -11,8 +11,9 @@ from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.drill import command
+from quorumquake.harness.drill.in_gate import Drills
 from quorumquake.harness.drill.plan import PlannedDrill
-from quorumquake.harness.gate.command import _announce, _drills, _rounds, read_gate, run_gate
+from quorumquake.harness.gate.command import _drills, read_gate, run_gate
 from quorumquake.harness.records.drill.table import Service, Table
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -116,9 +117,10 @@ def test_a_repeat_with_a_disaster_is_one_repetition_of_a_gate(tmp_path, capsys):
     """)
     with without_engine(lambda _: None):
         drills = _drills(read_gate(tmp_path / "gate.toml"), 4, {})
-    repetitions = [[(spec.seed, *spec.drill) for spec in specs.values()] for specs in _rounds([], drills)]
+    part = Drills("gate.toml", drills)
+    repetitions = [[(spec.seed, *spec.drill) for spec in specs.values()] for specs in part.repetitions]
     assert repetitions == [[(seed, "store-dies"), (seed, "majority-lost")] for seed in (4, 5)]
-    _announce(tmp_path, [], drills, None)
+    part.announce()
     assert "2 repeats" in " ".join("".join(capsys.readouterr()).split())
 
 

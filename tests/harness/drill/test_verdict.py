@@ -12,8 +12,8 @@ from quorumquake.harness.drill.parts import joined
 from quorumquake.harness.drill.plan import as_outcome
 from quorumquake.harness.records.drill.table import Down, Seconds, Service
 from quorumquake.harness.records.losses import PERMITTED
-from quorumquake.reports.campaigns.ci_output import junit
 from tests.harness.drill.cases import SKIPPED, SPOILT, drill, repeat, row
+from tests.support.suites import runs_junit
 
 CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN}
 
@@ -127,8 +127,8 @@ def test_a_service_that_did_not_return_gives_no_upper_bound_to_a_median_or_a_ran
 def test_junit_has_a_test_for_each_row_with_its_figures():
     rows = (row(), row("store-freezes", (40, 41), "until-repair"), row("store-cut-off", lost=2), SKIPPED, SPOILT)
     result = drill(repeat(*rows, code=ExitCode.ANOMALY), limits=["down < 30s"])
-    suite = ET.fromstring(junit({"drill": as_outcome(result)}))
-    cases = {case.get("name").removeprefix("drill: "): case for case in suite}
+    suite = ET.fromstring(runs_junit({"drill": as_outcome(result)}))
+    cases = {case.get("name").removeprefix("drill: "): case for case in suite.iter("testcase")}
     problems = {name: [child.tag for child in case if child.get("message")] for name, case in cases.items()}
     assert problems == {
         "drill": ["failure"],

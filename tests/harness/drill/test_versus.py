@@ -11,15 +11,15 @@ from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.drill import command
 from quorumquake.harness.drill.command import _alternating
+from quorumquake.harness.drill.in_gate import Drills
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.versus import conclude_drills, plan_sides
-from quorumquake.harness.gate.command import _drills, _rounds, read_gate
+from quorumquake.harness.gate.command import _drills, read_gate
 from quorumquake.harness.run.clusters import without_engine
-from quorumquake.reports.campaigns.ci_output import junit
-from quorumquake.reports.campaigns.many_runs import outcomes_headline
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.harness.drill.cases import repeat, row
 from tests.support.forked import quorumquake
+from tests.support.suites import document_of, runs_junit
 
 TICKS = "tikv.raftstore.raft-election-timeout-ticks"
 QUICKER = "pd.lease=2"
@@ -121,8 +121,8 @@ def test_the_worst_of_both_sides_and_their_comparison_decides(concluded, case, c
     entry = entries["drill, B against A"]
     assert (entry.code, words in entry.headline) == (code, True)
     assert entry.verdict != "anomaly"
-    assert outcomes_headline(entries).startswith("0 runs")
-    is_worse = ET.fromstring(junit(entries)).find("testcase[@classname='quorumquake.versus']/failure") is not None
+    assert document_of(entries).headline.startswith("0 runs")
+    is_worse = ET.fromstring(runs_junit(entries)).find("testcase[@classname='quorumquake.versus']/failure") is not None
     assert is_worse == ("worse" in words)
 
 
@@ -149,7 +149,7 @@ def test_a_gate_has_both_sides_in_each_repetition(tmp_path):
         options = {{ cluster = "sim" }}
         drill = {{ only = ["store-dies"], versus = ["{QUICKER}"], judge = ["down"] }}
     """)
-    rounds = _rounds([], _drills(read_gate(tmp_path / "gate.toml"), 1, {}))
+    rounds = Drills("gate.toml", _drills(read_gate(tmp_path / "gate.toml"), 1, {})).repetitions
     assert [[spec.set for spec in specs.values()] for specs in rounds] == [[(), (QUICKER,)]] * 4
 
 

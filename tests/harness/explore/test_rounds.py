@@ -11,7 +11,7 @@ import pytest
 from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.cluster.tikv.settings.varied import draw_settings
 from quorumquake.harness.campaigns.loop import carry_out
-from quorumquake.harness.campaigns.tally import TALLY, read_tally, reserved, write_tally
+from quorumquake.harness.campaigns.tally import read_tally, reserved, write_tally
 from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
@@ -43,6 +43,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
+from quorumquake.harness.stored.searches import TALLY
 from quorumquake.reports.explore.rounds_views import rounds_text
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from tests.support.rounds import draw_of, plan_round

@@ -24,7 +24,6 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import judge, judge_run, terms_of, write_report
-from quorumquake.reports.campaigns.ci_output import junit
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
@@ -33,6 +32,7 @@ from quorumquake.reports.words.verdicts import first_finding
 from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.run.test_disk_exits import DEFECT, MANIFEST, ended, failing, panic
 from tests.compat.conftest import call
+from tests.support.suites import runs_junit
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 
@@ -200,7 +200,7 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
     assert "warning" not in accepted.out
     call("check", folder.path, "--only-new", "--save")
     results = read_results(folder)
-    xml = junit({"run": RunOutcome(ExitCode.VALID, "", "", "", known=results.known)}).decode()
+    xml = runs_junit({"run": RunOutcome(ExitCode.VALID, "", "", "", known=results.known)}).decode()
     for text in (accepted.out, write_report(folder, history).read_text(), xml):
         assert label.link in text
         assert label.versions in " ".join(text.split())

@@ -23,12 +23,12 @@ from quorumquake.harness.fuzz.shrink import shrink
 from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.fuzz.triage import REPETITIONS, SHRINK_S
 from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, KINDS, READS
-from quorumquake.reports.campaigns.ci_output import junit
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.words.known import draft_entry
 from tests.support import properties
 from tests.support.programs import carry_out, program_of
+from tests.support.suites import runs_junit
 
 
 @pytest.mark.parametrize(
@@ -273,7 +273,7 @@ def concluded(findings, entries=(), policy="unknown", **fields):
 )
 def test_exit_codes_and_junit_agree(by_library, fields, code):
     result = concluded([finding("0 get a", by_library=is_by_library) for is_by_library in by_library], **fields)
-    suite = ET.fromstring(junit(outcomes_of(result)))
+    suite = ET.fromstring(runs_junit(outcomes_of(result)))
     assert result.exit_code == code
     assert (int(suite.get("failures")), int(suite.get("errors"))) == (code == 1, code > 1)
 

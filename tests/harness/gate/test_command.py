@@ -1,11 +1,9 @@
 """Gates for releases: one test with many seeds, and the pytest plugin."""
 
-import dataclasses
 import json
 import subprocess
 import sys
 import xml.etree.ElementTree as ET
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -16,13 +14,12 @@ from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
 from quorumquake.harness.gate.command import _runs, read_gate, run_gate
-from quorumquake.harness.gate.runner import GateRunner
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run import clusters
-from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.support.forked import quorumquake
 from tests.support.inline_executor import Inline
+from tests.support.suites import PROCESSES
 
 
 @pytest.fixture
@@ -33,7 +30,7 @@ def call(tmp_path, monkeypatch, capsys):
         return subprocess.CompletedProcess(words, guarded(lambda: invoke(list(words))), *capsys.readouterr())
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorumquake.harness.gate.command.processes", Inline)
+    monkeypatch.setattr(PROCESSES, Inline)
     return command
 
 
@@ -156,7 +153,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(clusters, "SimCluster", Crashing)
     monkeypatch.setattr(Crashing, "panics", panics)
-    monkeypatch.setattr("quorumquake.harness.gate.command.processes", Inline)
+    monkeypatch.setattr(PROCESSES, Inline)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     Path("known.toml").write_text(KNOWN)
@@ -167,7 +164,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     out, err = capsys.readouterr()
     out = " ".join(out.split())
     words = count(panics.count("known"), "anomaly", "anomalies")
-    assert f"tikv#12345 (server-crash): {words}" in out
+    assert f"tikv#12345 (server-crash) {words}" in out
     assert "warning: PAY-17" in out
     assert "::warning title=known anomalies::PAY-17" in err
     assert ("no such peer" in out) == ("new" in panics)
@@ -178,7 +175,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     summary = Path("summary.md").read_text()
     assert f"| tikv#12345 (server-crash) | {words}" in summary
     if code == ExitCode.VALID:
-        assert "| set, none, seed 1 | valid | known: tikv#12345 |" in summary
+        assert "set, none, seed 1: known: tikv#12345" in summary
 
 
 @pytest.mark.long
@@ -285,18 +282,15 @@ def test_the_plugin(tmp_path):
     assert "Traceback" not in done.stdout
 
 
-def test_a_gate_keeps_only_the_data_of_its_first_failure(tmp_path, monkeypatch):
+@pytest.mark.usefixtures("assumed_engine")
+def test_a_gate_keeps_only_the_data_of_its_first_failure(tmp_path, monkeypatch, gate):
     def carry_out(trial):
         spec = trial.spec
-        folder = tmp_path / str(spec.seed)
+        folder = tmp_path / "kept" / str(spec.seed)
         if spec.seed > 1 and not spec.no_keep_data:
             (folder / "data").mkdir(parents=True)
         return RunOutcome(ExitCode.ANOMALY if spec.seed > 1 else ExitCode.VALID, str(folder), "", "")
 
     monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", carry_out)
-    spec = make_spec("bank")
-    with ThreadPoolExecutor(1) as executor:
-        runner = GateRunner(executor)
-        for seeds in ((1, 2, 3), (4,)):
-            runner.run({str(seed): dataclasses.replace(spec, cluster="docker", seed=seed) for seed in seeds})
-    assert [path.name for path in tmp_path.iterdir()] == ["2"]
+    gate('workloads = ["bank", "set"]\nnemesis = ["none"]\nseeds = "1-3"\noptions = {cluster = "docker"}')
+    assert [path.name for path in (tmp_path / "kept").iterdir()] == ["2"]

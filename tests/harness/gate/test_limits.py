@@ -14,7 +14,7 @@ from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.drill.versus import plan_sides
-from quorumquake.harness.gate.command import _plan, run_gate
+from quorumquake.harness.gate.command import plan_gate, run_gate
 from quorumquake.harness.gate.file import GateFile
 from quorumquake.harness.gate.limits import GateLimit, judge_limit, limited
 from quorumquake.harness.history.history import History
@@ -24,6 +24,7 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.statistics.measures import harness_limit, measure
 from quorumquake.reports.statistics.overview import overview
 from tests.support.inline_executor import Inline
+from tests.support.suites import PROCESSES
 
 PACE = Pace(20 * SECOND, LoadRate(10), [Lane([0])])  # one client, which is due every 100 ms
 CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN}
@@ -111,7 +112,7 @@ def test_a_wrong_limit_is_refused(text):
 
 @pytest.mark.long
 def test_a_gate_on_a_cluster_that_was_half_down_fails(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.gate.command.processes", Inline)
+    monkeypatch.setattr(PROCESSES, Inline)
     gate = 'workloads = ["bank"]\nnemesis = ["pause"]\nseeds = "1"\nlimits = ["p99 < 3s"]\n'
     (tmp_path / "gate.toml").write_text(gate + '[options]\ncluster = "sim"\ntime-limit = "30s"')
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == ExitCode.ANOMALY
@@ -123,7 +124,7 @@ def test_a_gate_on_a_cluster_that_was_half_down_fails(tmp_path, monkeypatch):
 )
 def test_two_sides_get_one_choice_of_debug_information(versions, given, choice):
     gate = GateFile(["bank"], versions=["v8.5.4", "v8.5.8"][:versions], seeds="1", options={"cluster": "docker"})
-    assert {spec.docker.debug_info for spec in _plan(gate, {}, given).of_seeds[0].values()} == {choice}
+    assert {plan.spec.docker.debug_info for plan in plan_gate(Path(), gate, {}, given).plans} == {choice}
     options = {"cluster": "docker", "only": ("pd-dies",), "repeat": 1} | given
     sides = plan_sides(options | ({"versus": ("pd.lease=2",)} if versions == 2 else {}), [])
     assert {side.first.docker.debug_info for side in sides} == {choice}
@@ -131,14 +132,14 @@ def test_two_sides_get_one_choice_of_debug_information(versions, given, choice):
 
 @pytest.mark.usefixtures("assumed_engine")
 def test_latest_leads_to_the_last_run_of_a_gate_with_versions(tmp_path, monkeypatch):
-    def run(_runner, specs, on_end):
-        for name, spec in specs.items():
-            folder = RunFolder.create(Path(spec.out), spec.workload, "seed1")
-            folder.path.joinpath("history.jsonl").touch()
-            on_end(name, RunOutcome(ExitCode.VALID, str(folder.path), "Valid", ""))
+    def carry_out(trial):
+        folder = RunFolder.create(Path(trial.spec.out), trial.spec.workload, "seed1")
+        folder.path.joinpath("history.jsonl").touch()
+        return RunOutcome(ExitCode.VALID, str(folder.path), "Valid", "")
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorumquake.harness.gate.runner.GateRunner.run", run)
+    monkeypatch.setattr(PROCESSES, Inline)
+    monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", carry_out)
     Path("gate.toml").write_text(
         'workloads = ["bank"]\nversions = ["v8.5.4", "v8.5.8"]\noptions = {cluster = "docker"}'
     )

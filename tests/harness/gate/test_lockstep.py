@@ -15,14 +15,14 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.compare import command as compare
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.gate import command as gate
-from quorumquake.harness.gate.runner import ATTEMPTS
+from quorumquake.harness.gate.command import ATTEMPTS
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.compare.result import ComparedRun, Side
 from quorumquake.reports.words.known import draft_entry
 from tests.support.request_results import BROKEN, BROKEN_BY_OTHER, CHANGED, made_up_searches
+from tests.support.suites import PROCESSES
 
 GATE = """
 workloads = ["bank"]
@@ -60,7 +60,7 @@ def _valid_runs(tmp_path, monkeypatch):
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(RunTrial, "carry_out", run)
-    monkeypatch.setattr(gate, "processes", lambda **_: contextlib.nullcontext(ThreadPoolExecutor(1)))
+    monkeypatch.setattr(PROCESSES, lambda **_: contextlib.nullcontext(ThreadPoolExecutor(1)))
     monkeypatch.setattr(compare, "read_spec", read_spec)
     monkeypatch.setattr(compare, "_read_side", read_side)
     entry = draft_entry("change", SIGNATURE).replace('link = ""', 'link = "https://example.org/1"')

@@ -8,25 +8,30 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from quorumquake.harness.campaigns import trial
-from quorumquake.harness.campaigns.batch import publish
+from quorumquake.harness.campaigns.batch import run_trials
 from quorumquake.harness.campaigns.batch import tested_words as words_on
+from quorumquake.harness.campaigns.suite import Outputs, Suite
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.gate import command as gate
-from quorumquake.harness.gate import runner
 from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.reports.campaigns import live_runs
 from quorumquake.reports.campaigns.many_runs import effort_facts, warnings_in
+from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome, RunWarning
 from quorumquake.reports.index.page import find_runs, write_index
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")
 ANOMALY = RunOutcome(ExitCode.ANOMALY, "", "", "")
 BROKEN = BrokenRule("one-vote", "", 1, [Breach("kv1 voted twice.", 2, 1, [])])
+
+
+def publish(outcomes, output, junit):
+    return Suite(tested="", parts=[]).publish(SuiteResult(outcomes), Outputs(output, junit))
 
 
 def short_spec(out, seed=1):
@@ -128,11 +133,10 @@ def test_a_run_is_counted_before_the_next_one_begins(monkeypatch):
         return VALID
 
     monkeypatch.setattr(trial.RunTrial, "carry_out", carry_out)
-    live = live_runs.LiveRuns(2)
-    monkeypatch.setattr(live, "end", lambda name, _: events.append(f"end {name}"))
     specs = {name: spec_of("bank", {"cluster": "docker", "nemesis": (), "out": name}, {}) for name in "ab"}
     with ThreadPoolExecutor(1) as executor:
-        runner.run_round(specs, runner.GateRunner(executor), [], live)
+        trials = {name: trial.RunTrial(spec) for name, spec in specs.items()}
+        run_trials(trials, executor, lambda name, _: events.append(f"end {name}"))
     assert events == ["begin a", "end a", "begin b", "end b"]
 
 

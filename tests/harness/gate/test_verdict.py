@@ -11,6 +11,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.gate import command as gate
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.support.inline_executor import Inline
+from tests.support.suites import PROCESSES
 
 
 @pytest.fixture
@@ -24,7 +25,7 @@ def verdict_of(tmp_path, monkeypatch, virtual_clock):
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(RunTrial, "carry_out", carry_out)
-    monkeypatch.setattr(gate, "processes", Inline)
+    monkeypatch.setattr(PROCESSES, Inline)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
 

@@ -1,6 +1,7 @@
 """``quorumquake guarantees``: the table of promises."""
 
 import json
+import xml.etree.ElementTree as ET
 
 import pytest
 
@@ -16,13 +17,14 @@ from quorumquake.harness.guarantees import command
 from quorumquake.harness.guarantees.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from tests.support.inline_executor import Inline
+from tests.support.suites import PROCESSES
 
 
 @pytest.fixture(autouse=True)
 def _in_this_process(monkeypatch):
-    monkeypatch.setattr(command, "processes", Inline)
+    monkeypatch.setattr(PROCESSES, Inline)
 
 
 @pytest.fixture
@@ -79,9 +81,9 @@ def planned(tmp_path, monkeypatch, capsys):
 
     specs = {}
 
-    def fail_all(runs, _, on_end):
-        specs.update(runs)
-        for name in runs:
+    def fail_all(trials, _executor, on_end, *_, **__):
+        for name, trial in trials.items():
+            specs[name] = trial.spec
             on_end(name, RunOutcome(ExitCode.UNKNOWN, "", "Unknown", f"{name} was not carried out."))
 
     def call(**typed):
@@ -93,7 +95,7 @@ def planned(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(docker_cluster, "Engine", Engine)
     monkeypatch.setattr(docker_cluster.locality, "shares_machine", lambda _: True)
     monkeypatch.setattr(NodeNetworks, "capabilities", lambda _: {})  # which would need root
-    monkeypatch.setattr(command, "run_all", fail_all)
+    monkeypatch.setattr("quorumquake.harness.campaigns.suite_runner.run_trials", fail_all)
     return call
 
 
@@ -109,14 +111,14 @@ def test_a_cluster_of_others_gets_the_change_feed_only_by_name(planned):
     assert rows["change-feed"]["verdict"] == "not applicable"
     assert "--only change-feed" in rows["change-feed"]["reason"]
     _, specs, _ = planned(cluster="pd://127.0.0.1:1", only=("change-feed",))
-    assert specs["change-feed 0"].change_feed
+    assert specs["change-feed"].change_feed
 
 
 @pytest.mark.long
 def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planned):
     assert "deletions" not in planned()[0]
     rows, specs, _ = planned(deep=True)
-    assert (len(rows), specs["deletions 0"].workload) == (len(GUARANTEES) + 1, "scans")
+    assert (len(rows), specs["deletions"].workload) == (len(GUARANTEES) + 1, "scans")
     assert {(spec.deep, spec.docker.deep, spec.docker.kv) for spec in specs.values()} == {(True, True, 4)}
 
 
@@ -124,7 +126,7 @@ def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planne
 def test_only_tikvs_own_backup_vouches_for_backups(planned, monkeypatch, uid, cluster):
     monkeypatch.setattr("os.geteuid", lambda: uid)
     rows, specs, _ = planned(cluster=cluster, only=("backups", "snapshot-copies"))
-    assert specs.pop("snapshot-copies 0").workload == "backup"
+    assert specs.pop("snapshot-copies").workload == "backup"
     is_possible = (uid, cluster) == (0, "docker")
     assert [(spec.backups, spec.no_log_backup) for spec in specs.values()] == [(True, True)] * is_possible
     assert (rows["backups"]["verdict"] == "not tested") != is_possible
@@ -132,20 +134,19 @@ def test_only_tikvs_own_backup_vouches_for_backups(planned, monkeypatch, uid, cl
 
 def test_the_longest_recovery_can_be_chosen(planned):
     _, specs, _ = planned(only=("recovery",), **{"max-recovery": 120.0})
-    assert specs["recovery 0"].workload_options["max_recovery"] == 120
+    assert specs["recovery"].workload_options["max_recovery"] == 120
 
 
 @pytest.mark.parametrize(("given", "stores"), [({}, 4), ({"kv": 1}, 4), ({"kv": 5}, 5)])
 def test_a_cluster_in_docker_has_as_many_stores_as_the_promise_needs(planned, given, stores):
-    rows, specs, messages = planned(only=("placement", "transfers"), **given)
+    rows, specs, _ = planned(only=("placement", "transfers"), **given)
     assert {name: spec.docker.kv for name, spec in specs.items()} == {
-        "placement 0": stores,
-        "transfers 0": given.get("kv", 3),
+        "placement": stores,
+        "transfers": given.get("kv", 3),
     }
     assert all(spec.extends for spec in specs.values())
     for row in rows.values():
-        assert row["reason"] == f"{row['name']} 0 was not carried out."
-        assert row["reason"] in messages
+        assert row["reason"] == f"{row['name']} was not carried out."
 
 
 def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkeypatch):
@@ -165,7 +166,7 @@ def ended(tmp_path, monkeypatch, capsys):
 
     def call(only, code=ExitCode.VALID, **seen):
         outcome = RunOutcome(code, "", "", "As the run says.", **seen)
-        monkeypatch.setattr(command, "run_all", lambda runs, _, on_end: [on_end(name, outcome) for name in runs])
+        monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", lambda _: outcome)
         result = command.guarantees({"out": tmp_path, "only": only.split(",")})
         [table] = tmp_path.glob("guarantees/*seed*/guarantees.json")
         rows = {row["name"]: row for row in json.loads(table.read_text())}
@@ -178,6 +179,29 @@ def test_promises_on_the_simulated_cluster_say_so_and_how_to_test_tikv(ended):
     _, _, printed, _ = ended("deductions")
     assert "simulated" in printed
     assert "--cluster docker" in printed
+
+
+def test_ci_gets_a_test_for_each_promise_and_a_summary(tmp_path, monkeypatch):
+    outcome = RunOutcome(ExitCode.VALID, "", "", "", faults={"pause": 2}, effort=Effort(1234, 0.5), left_out=["clock"])
+    monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", lambda _: outcome)
+    monkeypatch.chdir(tmp_path)
+    files = ("--junit", "junit.xml", "--markdown", "summary.md")
+    assert invoke(["guarantees", "--only", "transfers,acknowledged-writes", *files]) == ExitCode.UNKNOWN
+    cases = ET.parse("junit.xml").iterfind("testcase[@classname='quorumquake.guarantees']")
+    assert [case.find("error") is not None for case in cases] == [False, True]
+    summary = (tmp_path / "summary.md").read_text()
+    assert all(fact in summary for fact in ("not tested", "4,936 ok", "50%", "8 pause", "clock in 4 runs", "simulated"))
+
+
+def test_a_dry_run_lists_the_runs_and_writes_nothing(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert (
+        invoke(["guarantees", "--only", "transfers,one-execution", "--dry-run", "--format", "json"]) == ExitCode.VALID
+    )
+    runs = json.loads(capsys.readouterr().out)
+    assert [run["name"] for run in runs] == ["transfers", "one-execution, run 1", "one-execution, run 2"]
+    assert all(run["schedule"]["faults"] for run in runs)
+    assert not list(tmp_path.iterdir())
 
 
 def test_no_pass_without_a_run(ended):
@@ -202,7 +226,7 @@ def test_a_promise_about_a_fault_is_not_tested_without_faults(ended):
     assert code == ExitCode.UNKNOWN
     assert [row["verdict"] for row in rows.values()] == ["holds", "not tested", "not tested", "holds"]
     assert "--only" in rows["acknowledged-writes"]["reason"]
-    assert "--only transfers,timestamps\n" in printed
+    assert "--only transfers,timestamps`" in printed
     assert "holds, without faults" in printed
     assert "holds, without faults</span>" in page
     assert "faults were injected" not in page

@@ -1,8 +1,13 @@
 """The scenarios of past bugs can be planned from any folder, and count only if all their faults happened."""
 
+import json
+import xml.etree.ElementTree as ET
+
 import pytest
 
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.campaigns.trial import RunTrial
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
@@ -10,6 +15,9 @@ from quorumquake.harness.past_bugs.command import SCENARIOS, past_bugs, why_inco
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.reports.campaigns.trial import RunOutcome
+from tests.support.inline_executor import Inline
+from tests.support.suites import PROCESSES
 
 FILES = [*sorted(SCENARIOS.glob("*.toml")), SCENARIOS.parent / "late-timeout-now.toml"]
 
@@ -75,3 +83,28 @@ def test_verified_faults_must_also_fit_together(name, stores, regions, writes, m
 def test_an_unknown_name_is_refused():
     with pytest.raises(UsageError, match="tikv-13353"):
         past_bugs(["tikv-1335"], {}, None)
+
+
+def test_a_dry_run_lists_scenarios_and_programs_without_an_engine(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    program = min(SCENARIOS.glob("*.json")).stem
+    assert (
+        invoke(["past-bugs", "tikv-13353", program, "--dry-run", "--jobs", "2", "--format", "json"]) == ExitCode.VALID
+    )
+    listed = [(run["name"], bool(run["schedule"])) for run in json.loads(capsys.readouterr().out)]
+    assert listed == [("tikv-13353", True), (program, False)]
+    assert not list(tmp_path.iterdir())
+
+
+def test_each_bug_has_its_verdict_in_both_files_for_ci(tmp_path, monkeypatch):
+    outcomes = [
+        RunOutcome(ExitCode.ENVIRONMENT, "", "Failed", "no disks"),
+        RunOutcome(ExitCode.ANOMALY, "", "", "lost"),
+    ]
+    monkeypatch.setattr(RunTrial, "carry_out", lambda _: outcomes.pop(0))
+    monkeypatch.setattr(PROCESSES, Inline)
+    monkeypatch.chdir(tmp_path)
+    words = ["past-bugs", "tikv-18129", "tikv-13353", "--junit", "junit.xml", "--markdown", "summary.md"]
+    assert invoke(words) == ExitCode.ANOMALY
+    assert [case[0].tag for case in ET.parse("junit.xml").iter("testcase")] == ["error", "failure"]
+    assert all(text in (tmp_path / "summary.md").read_text() for text in ("tikv-18129: no disks", "tikv-13353: lost"))

@@ -12,19 +12,20 @@ from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.plan import as_outcome
 from quorumquake.harness.gate.limits import GateLimit, judge_limit, limited
 from quorumquake.harness.records.drill.table import Down, Seconds
-from quorumquake.reports.campaigns.markdown import markdown_summary
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.terminal.markdown import bullets, markdown_text
+from quorumquake.reports.document.markdown import markdown_text
+from quorumquake.reports.drill.in_suite import SidesConclusion
 from tests.harness.drill.cases import SKIPPED, drill, repeat, row
 from tests.reports.drill.made import drill_screen
 from tests.reports.test_text_stays_text import CONTROL, MARKUP, cells_of
+from tests.support.suites import runs_markdown
 
 JOINER = "\N{WORD JOINER}"
 
 
 def shown(outcomes):
     """Return the rendered text of each paragraph, item and cell of a summary."""
-    cells = cells_of(markdown_summary(outcomes, "", ()), ("text", "strong_open", "strong_close"))
+    cells = cells_of(runs_markdown(outcomes), ("text", "code_inline"))
     return [cell.replace(JOINER, "").replace("\N{NO-BREAK SPACE}", " ") for cell in cells]
 
 
@@ -43,7 +44,7 @@ def test_the_summary_of_a_drill_has_its_table_and_its_limits_and_says_that_it_wa
 def test_the_summary_of_two_sides_has_each_judgement():
     a, b = (drill(*[repeat(row(down=(down, down + 0.5)))] * 6) for down in (20, 10))
     comparison = comparison_of(a, b, ("a", "b"))
-    cells = shown({"B against A": RunOutcome(comparison.code, "", comparison.headline, "", comparison=comparison)})
+    cells = shown({"B against A": SidesConclusion(comparison.code, "", comparison.headline, "", comparison=comparison)})
     assert cells[cells.index("writes down") :][:4] == ["writes down", "20 s", "10 s", "better"]
 
 
@@ -88,7 +89,7 @@ def test_a_margin_of_a_gate_is_that_of_its_worst_run(text, figures, crowding, ex
 def test_a_text_begins_no_block_and_has_no_markup(text):
     blocks = [token.type for token in MarkdownIt().parse(markdown_text(text))]
     assert blocks == ["paragraph_open", "inline", "paragraph_close"]
-    assert [cell.replace(JOINER, "") for cell in cells_of(bullets([text]))] == [escaped(text)]
+    assert [cell.replace(JOINER, "") for cell in cells_of(markdown_text(text))] == [escaped(text)]
     result = replace(drill(repeat(row(remarks=[text]))), facts={"name": text, "note": text})
     assert f"Note: {escaped(text)}" in shown({"drill": as_outcome(result)})
 

@@ -25,9 +25,6 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
-from quorumquake.reports.campaigns.ci_output import annotate_github, junit
-from quorumquake.reports.campaigns.many_runs import runs_text
-from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.explore.new_states import progress_section
 from quorumquake.reports.explore.rounds_views import rounds_overview
@@ -35,6 +32,7 @@ from quorumquake.reports.story.names import stored_key_name
 from quorumquake.reports.timeline.scene import Scene
 from quorumquake.reports.words.verdicts import headline
 from tests.checkers.drill.recorded_runs import Recorded
+from tests.support.suites import annotate_github, runs_details, runs_junit, runs_screen
 
 LOSS = "26 acknowledged transfers worth 1,415 lost, which TiKV permits after this disaster"
 LOSSY = Results(
@@ -92,8 +90,8 @@ def test_the_outputs_on_many_runs_name_a_permitted_loss(tmp_path, monkeypatch):
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     outcomes = {"seed 1": RunOutcome(ExitCode.VALID, "", headline(LOSSY), "", assumed=LOSSY.assumptions())}
     annotate_github(outcomes)
-    assert LOSS in junit(outcomes).decode()
-    screens = runs_screen(outcomes, ExitCode.VALID, "payments"), runs_text(outcomes, ExitCode.VALID)
+    assert LOSS in runs_junit(outcomes).decode()
+    screens = runs_screen(outcomes, "payments"), runs_details(outcomes)
     for text in (*screens, (tmp_path / "summary.md").read_text().replace("\\", "")):
         assert "1 run lost transfers" in text.splitlines()[0]
         assert LOSS in " ".join(text.split())

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.op import INVOKE, Op
@@ -31,7 +32,6 @@ from quorumquake.reports.drill.columns import COLUMNS, Column
 from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share
 from quorumquake.reports.drill.plot import row_plot
-from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.section import drill_sections
 from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.figures import plots

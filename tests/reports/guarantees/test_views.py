@@ -1,11 +1,12 @@
 """The table of promises says why a promise is not shown to hold, on a terminal of 80 columns and on the page."""
 
-import re
-
 import pytest
 
+from quorumquake.reports.campaigns.suite import SuiteResult
+from quorumquake.reports.document.page import page_of
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.guarantees.result import GuaranteeRow
-from quorumquake.reports.guarantees.views import LiveTable, headline, render_guarantees
+from quorumquake.reports.guarantees.views import PROMISES, PromiseTable, guarantees_document, headline
 
 FEW = "48 successful operations in the main phase, at least 81 required. 48 of 212 operations succeeded."
 CLIENT = "The client tikv-client can only read from leaders; add --client client-go."
@@ -23,21 +24,21 @@ def rows():
     ]
 
 
-def test_the_terminal_shows_the_reasons_in_80_columns(rows, monkeypatch, capsys):
-    monkeypatch.setenv("FORCE_COLOR", "1")
-    monkeypatch.setenv("COLUMNS", "80")
-    with LiveTable(rows) as table:
-        table.update(rows[0])
-    last = re.sub(r"\x1b\[[\d;?]*[a-zA-Z]", "", capsys.readouterr().err.replace("\r", "")).rpartition("promise,")[2]
-    assert max(map(len, last.splitlines())) <= 80
-    text = " ".join(last.split())
-    assert f"{FEW} 12 crashes" in text
-    assert text.endswith(CLIENT)
+def document_with(rows):
+    table = PromiseTable.of(rows)
+    return guarantees_document(SuiteResult({PROMISES: table}), table, {}, {}, is_simulated=False)
+
+
+def test_the_terminal_shows_the_reasons_in_80_columns(rows):
+    screen = screen_text(document_with(rows))
+    assert max(map(len, screen.splitlines())) <= 80
+    text = " ".join(screen.split())
+    assert all(fact in text for fact in (FEW, "12 crashes", CLIENT))
     assert "Every check passed" not in text
 
 
 def test_the_page_shows_the_reasons_in_the_table(rows):
-    table = render_guarantees(rows, 1, {}, {}).partition("<tbody>")[2].partition("</tbody>")[0]
+    table = page_of(document_with(rows)).partition("<tbody>")[2].partition("</tbody>")[0]
     assert table.count(FEW) == table.count(CLIENT) == 1
     assert "Every check passed" not in table
 
@@ -68,4 +69,4 @@ def test_the_headline_names_a_broken_promise_and_claims_no_more_than_was_tested(
         for at, verdict in enumerate(verdicts)
     ]
     assert headline(rows) == expected
-    assert f"<h1>{expected}</h1>" in render_guarantees(rows, 1, {}, {})
+    assert f"<h1>{expected}</h1>" in page_of(document_with(rows))

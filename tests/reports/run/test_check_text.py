@@ -9,11 +9,10 @@ from quorumquake.checkers.models import CAUSAL, EVENTUAL, LINEARIZABLE, OF_REGIS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.records.results import Reading, Results
-from quorumquake.reports.campaigns.ci_output import junit
-from quorumquake.reports.campaigns.many_runs import runs_text
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.run.details import file_text
 from quorumquake.reports.words.verdicts import headline
+from tests.support.suites import runs_details, runs_junit
 
 
 def judged(kind, *names, **changes):
@@ -45,8 +44,8 @@ def test_what_a_valid_verdict_assumes_stands_in_its_headlines():
     assert first(results) == "a.edn: set history, no anomaly found; ok assumed; no final read (exit code 0)"
     assert headline(results) == "Valid: no anomaly found; ok assumed; no final read"
     outcomes = {"a": RunOutcome(ExitCode.VALID, "", headline(results), "", assumed=results.assumptions())}
-    assert b"<system-out>Valid: no anomaly found; ok assumed; no final read<" in junit(outcomes)
-    assert "in 1 valid run: no final read" in runs_text(outcomes, ExitCode.VALID)
+    assert b"<system-out>Valid: no anomaly found; ok assumed; no final read<" in runs_junit(outcomes)
+    assert "in 1 valid run: no final read" in " ".join(runs_details(outcomes).split())
     results.valid = "unknown"
     assert "assumed" not in first(results) + headline(results)
 

@@ -22,7 +22,6 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
-from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
 from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.reports.fuzz.views import fuzz_text
@@ -32,6 +31,7 @@ from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.terminal.console import say_notes
 from quorumquake.reports.terminal.first_screen import fit
 from tests.support.forked import quorumquake
+from tests.support.suites import runs_screen
 
 COMPAT = Path(__file__).parents[2] / "compat"
 TO_COPY = ("report:", "replay:", "repeat:", "continue:", "index:", "kept data:")
@@ -213,7 +213,7 @@ def test_a_gate_has_a_line_for_each_broken_limit_but_none_for_a_valid_run():
     outcomes = {f"seed {seed}": RunOutcome(ExitCode.VALID, f"runs/bank/{seed}", "", "") for seed in range(500)}
     for seed in (7, 8):
         outcomes[f"seed {seed}"] = RunOutcome(ExitCode.ANOMALY, f"runs/set/{seed}", "", "slow", broken_limits=["slow"])
-    text = runs_screen(outcomes, ExitCode.ANOMALY, "bank and set")
+    text = runs_screen(outcomes, "bank and set")
     assert_fits(text, 2)
     assert entries(text)["limit"] == ["seed 7: slow", "seed 8: slow"]
     assert entries(text)["index"] == ["quorumquake report runs"]

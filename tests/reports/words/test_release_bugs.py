@@ -10,14 +10,12 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import UNRELEASED
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, bug_list
-from quorumquake.reports.campaigns.ci_output import annotate_github
-from quorumquake.reports.campaigns.many_runs import runs_text
-from quorumquake.reports.campaigns.screen import runs_screen
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.terminal.first_screen import COLUMNS
 from quorumquake.reports.terminal.text_page import MARGIN
 from quorumquake.reports.words.release_bugs import bugs_line, builds_of, named_bugs_line
 from tests.compat.conftest import call
+from tests.support.suites import annotate_github, runs_details, runs_screen
 
 VALID = Path(__file__).parents[2] / "compat/runs/c967d5a/bank/20261226T000000Z-seed718083286"
 INGESTS = 'href="https://github.com/tikv/tikv/issues/19891"'
@@ -116,7 +114,7 @@ def test_a_gate_has_one_whole_line_for_each_release(tmp_path, monkeypatch):
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     annotate_github(outcomes)
     summary = (tmp_path / "summary.md").read_text().replace("\\", "")
-    for text in (runs_screen(outcomes, ExitCode.VALID, "bank"), runs_text(outcomes, ExitCode.VALID), summary):
+    for text in (runs_screen(outcomes, "bank"), runs_details(outcomes), summary):
         assert [" ".join(text.split()).count(line) for line in lines[:2]] == [1, 1]
 
 
