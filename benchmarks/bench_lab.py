@@ -29,9 +29,9 @@ FAULTS = {"a kill": {"kind": "kill", "on": "kv1"}, "a cut": {"kind": "partition"
 FAULT_EVERY_S = 180
 UNWATCHED = """
 import dataclasses, sys, quorumquake as qq
-from quorumquake.harness.lab.desk import DESK, Desk
+from quorumquake.harness.lab.order_queue import ORDER_QUEUE, OrderQueue
 from quorumquake.harness.lab.plan import lab_spec
-DESK.set(Desk())
+ORDER_QUEUE.set(OrderQueue())
 spec = lab_spec(None, {"cluster": sys.argv[1], "seed": 1, "out": "unwatched"}, {})
 qq.run(qq.plan_run(dataclasses.replace(spec, live=False)))
 """

@@ -22,29 +22,32 @@ from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, WAIT_FOR, Op
-from quorumquake.harness.core.planned import STEP, PlannedFault, Wait
+from quorumquake.harness.core.planned import STEP, Wait
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of, until
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
-from quorumquake.nemesis.agenda import LateSplits
 from quorumquake.nemesis.blast_radius import admit, forbidden_nodes
 from quorumquake.nemesis.effects import Dead, Effect
 from quorumquake.nemesis.effects.base import merge_evidence
+from quorumquake.nemesis.executor.drawn import Drawn
+from quorumquake.nemesis.executor.executor import Executor, Listener
+from quorumquake.nemesis.executor.late_splits import LateSplits
+from quorumquake.nemesis.executor.outage_turn import OutageTurn
+from quorumquake.nemesis.executor.policy import Policy
+from quorumquake.nemesis.executor.written import Written
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
 from quorumquake.nemesis.found_targets import find_side
-from quorumquake.nemesis.outage_turn import OutageTurn
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.replica_steps import perform_replica_step
 from quorumquake.nemesis.schedule import Schedule
-from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.waits import Waits
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
-ROW_THREADS: Final = 16  # for the injections, repairs and waits of a row or a lab that are under way at one time
+ADDED_THREADS: Final = 16  # for the steps that are added during a run, and are under way at one time
 POLL_S: Final = 0.2
 REAL_TIMEOUT_FACTOR: Final = 5.0  # how much longer than in the simulation everything may take on a real cluster
 
@@ -133,34 +136,32 @@ class NemesisClient:
         faults = self._schedule.faults
         lanes = {fault.id if self._keeps_times else fault.kind for fault in faults if not fault.order}
         steps = {fault.order.step for fault in faults if fault.order}  # the rounds of a step never overlap
-        is_ordered = self._schedule.drill or self._schedule.of_orders
-        return max(ROW_THREADS if is_ordered else 1, len(lanes) + len(steps)) + len(self._others)
+        adds_steps = self._schedule.drill or self._schedule.topology_for_added
+        return max(ADDED_THREADS if adds_steps else 1, len(lanes) + len(steps)) + len(self._others)
 
-    def generator(self) -> ScheduleGenerator:
-        """Return a generator of the scheduled faults. Its ``update`` must also receive the clients' operations."""
-        return ScheduleGenerator(
-            self._schedule,
-            real=self._real,
-            one_at_a_time=self._hosts is not None,
-            keeps_times=self._keeps_times,
-            late_splits=LateSplits(self._schedule, self._topology),
-            turn=self._turn,
-        )
+    def executor(self, *, awaits_clients: bool = True, skips_held: bool = False) -> Executor:
+        """Return the executor of the scheduled faults. The arguments are those of ``Drawn``.
 
-    def row(self, faults: Sequence[PlannedFault]) -> ScheduleGenerator:
-        """Return a generator of the completed faults of a drill's row."""
-        return ScheduleGenerator(
-            Schedule(tuple(faults)),
-            real=self._real,
-            one_at_a_time=self._hosts is not None,
-            keeps_times=True,
-            measured=True,
+        Its ``update`` must also receive the clients' operations.
+        """
+        schedule = self._schedule
+        policy = (
+            Written(schedule, real=self._real)
+            if self._keeps_times
+            else Drawn(schedule, real=self._real, awaits_clients=awaits_clients, skips_held=skips_held)
         )
+        splits = LateSplits(schedule, self._topology)
+        return Executor(schedule, policy, one_at_a_time=self._hosts is not None, turn=self._turn, late_splits=splits)
+
+    def executor_of(self, schedule: Schedule, policy: type[Policy], listener: Listener | None = None) -> Executor:
+        """Return an executor of other steps than the scheduled ones. An outage among them gets no calm."""
+        one_at_a_time = self._hosts is not None
+        return Executor(schedule, policy(schedule, real=self._real), one_at_a_time=one_at_a_time, listener=listener)
 
     def further(self, schedule: Schedule) -> Generator:
-        """Extend the main phase by another schedule with the same kinds of faults; return its generator."""
+        """Extend the main phase by another schedule with the same kinds of faults; return its executor."""
         self._longer_ns += round(schedule.limit_ns)
-        return ScheduleGenerator(schedule, real=self._real, one_at_a_time=self._hosts is not None)
+        return self.executor_of(schedule, Drawn)
 
     def healing(self) -> Generator:
         """Return a generator of the single operation that ends all faults."""

@@ -1,6 +1,6 @@
 """Outages: one fault stays on one server for longer than the healthy majority may need to serve again.
 
-``outage_schedule.py`` plans them, and ``outage_turn.py`` keeps all other faults away from them.
+``outage_schedule.py`` plans them, and ``executor/outage_turn.py`` keeps all other faults away from them.
 """
 
 from abc import abstractmethod

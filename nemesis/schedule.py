@@ -64,8 +64,8 @@ class UpgradePlan(msgspec.Struct, frozen=True):
 class Schedule(msgspec.Struct, frozen=True):
     """The faults of a run, ordered by their starts, and the length of the main phase, within which they end.
 
-    A rolling upgrade is no fault: the options of the run say when it happens. A drill replaces all else. A lab has no
-    faults here, but the topology ``of_orders``, against which it checks those that the user orders.
+    A rolling upgrade is no fault: the options of the run say when it happens. A drill replaces all else.
+    If a user can add faults during the run, ``topology_for_added`` has the nodes and keys that these may name.
     If a schedule ``is_written`` by a person, each fault hits just what it names; a drawn one may take other targets.
     """
 
@@ -73,7 +73,7 @@ class Schedule(msgspec.Struct, frozen=True):
     limit_ns: float = math.inf
     upgrade: UpgradePlan | None = None
     drill: DrillPlan | None = None
-    of_orders: Topology | None = None
+    topology_for_added: Topology | None = None
     is_written: bool = False
 
     @staticmethod
@@ -86,7 +86,7 @@ class Schedule(msgspec.Struct, frozen=True):
         """The same schedule with other parameters in the plans of one kind."""
         replace = msgspec.structs.replace
         faults = (
-            replace(each, plan={**each.plan, **parameters}) if each.kind == kind else each for each in self.faults
+            replace(fault, plan={**fault.plan, **parameters}) if fault.kind == kind else fault for fault in self.faults
         )
         return replace(self, faults=tuple(faults))
 
@@ -139,7 +139,7 @@ def _complete(fault: PlannedFault, topology: Topology, limit_ns: float) -> Fault
     if reason := kind.why_impossible(topology):
         raise UsageError(reason)
     plan = kind.complete(without_usual_direction(fault.plan) if kind.takes_sides else fault.plan, topology)
-    known = {*plan, *(each.name for each in kind.parameters), *(("on", "nodes", "key") if "on" in plan else ())}
+    known = {*plan, *(option.name for option in kind.parameters), *(("on", "nodes", "key") if "on" in plan else ())}
     known |= {*SIDE_KEYS} if kind.takes_sides else set()
     for name in fault.plan:
         if name not in known:
@@ -152,7 +152,7 @@ def _complete(fault: PlannedFault, topology: Topology, limit_ns: float) -> Fault
 
 def _why_no_duration(kind: Fault, duration_ns: int) -> str:
     """Return why an instant fault takes no ``for``, and name the parameter that has its length, if there is one."""
-    if not any(each.name == "for_ms" for each in kind.parameters):
+    if not any(parameter.name == "for_ms" for parameter in kind.parameters):
         return "it is over at once, so it has no duration"
     name = "hold_ms" if isinstance(kind, TriggeredHold) else "for_ms"
     return f"it takes its length from {name}: write `{name} = {duration_ns // MILLISECOND}` instead of `for`"
@@ -300,8 +300,8 @@ def choose_left_out(
     candidates = [name for name in order if name in optional and name in needs]
     kept = [name for name in names if name not in candidates]
     for name in sorted(candidates, key=lambda name: (name not in preferred, not needs[name], name in SLOW_NS)):
-        taken = sum(needs[each] for each in kept)
-        kinds = sum(len(NEMESES[each].kinds) for each in (*kept, name))
+        taken = sum(needs[other] for other in kept)
+        kinds = sum(len(NEMESES[other].kinds) for other in (*kept, name))
         has_slots = kinds * KIND_NS <= limit_ns - short_run_calm_ns(limit_ns)
         has_time = not needs[name] or 2 * (taken + needs[name]) <= limit_ns
         if (has_slots and has_time) or (needs[name] and not taken):
@@ -321,7 +321,8 @@ def thinned(schedule: Schedule, stream: Stream) -> Schedule:
     Its first fifth has neither Raft faults nor churn, because ``aimed`` needs regions at rest and many operations.
     """
     late_kinds = (*NEMESES[RAFT].kinds, *NEMESES[CHURN].kinds)
-    faults = (each for each in schedule.faults if each.kind not in late_kinds or each.start >= schedule.limit_ns / 5)
+    calm_until = schedule.limit_ns / 5
+    faults = (fault for fault in schedule.faults if fault.kind not in late_kinds or fault.start >= calm_until)
     kept = (fault for fault in faults if stream.chance(FAULTS[fault.kind].percent_beside_all, 100))
     return Schedule.of(kept, schedule.limit_ns)
 
@@ -332,7 +333,7 @@ def tightened(schedule: Schedule, opening: Collection[str] = ()) -> Schedule:
     The first request of each kind to PD or to a client moves into the first half: it needs a cluster that serves, so it
     may take many attempts. It stays behind the ``opening``. A slow fault is not repeated if it may outlast the run.
     """
-    firsts = (next((each.start for each in schedule.faults if each.kind == kind), 0) for kind in opening)
+    firsts = (next((fault.start for fault in schedule.faults if fault.kind == kind), 0) for kind in opening)
     opened_ns = max(firsts, default=0)
     seen: set[str] = set()
     faults = []

@@ -151,7 +151,7 @@ def without_orphans(faults: Iterable[PlannedFault]) -> tuple[PlannedFault, ...]:
 
 
 def why_failed(done: Op) -> str:
-    """Return why the completion of a wait or of an injection fails its step, as a predicate; empty if it does not."""
+    """Return why the completion of a wait or of an injection fails its step; empty if it does not."""
     evidence = done.value["evidence"]
     if done.f == WAIT_FOR:
         return f"never began: {done.error}" if done.error else ""
@@ -160,7 +160,7 @@ def why_failed(done: Op) -> str:
 
 
 def why_unproved(verified: object, error: object, measured: Mapping[str, Any], missed: object) -> str:
-    """Return why these results of an injection fail its step, as a predicate; empty if they do not."""
+    """Return why these results of an injection fail its step, such as "was not verified"; or empty."""
     if not verified:
         return "was not verified" + (f": {error}" if error else "")
     if missed:

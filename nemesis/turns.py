@@ -8,17 +8,19 @@ import itertools
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorumquake.harness.core.generators import each, is_taken, later, sequence
+from quorumquake.harness.core.generators import is_taken, later, sequence
 from quorumquake.harness.core.interfaces import Context, Generator, Pending
 from quorumquake.harness.core.op import HEAL_ALL, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.client import NemesisClient
+from quorumquake.nemesis.executor.drawn import Drawn
+from quorumquake.nemesis.executor.executor import Executor
+from quorumquake.nemesis.executor.policy import POLL_NS
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import REST_NS
-from quorumquake.nemesis.schedule_generator import POLL_NS, ScheduleGenerator
 from quorumquake.nemesis.situation import Topology
 
 LASTS_S: Final = (2, 6)  # the shortest and the longest fault; a program of ``fuzz`` must end within a minute
@@ -45,17 +47,19 @@ class TurnGenerator:
     """Emits the operations of one turn after the other, for a nemesis with one thread, until ``end`` is called.
 
     Each turn ends with the healing of all that its fault has left. If that healing fails, no further turn begins.
-
-    Attributes:
-        begun: how many turns have made an attempt at their fault.
     """
 
     def __init__(self, nemesis: NemesisClient, schedules: Iterator[Schedule]) -> None:
-        self.begun = 0
+        self._attempted: set[int] = set()  # the ids of the faults
         self._nemesis = nemesis
         self._schedules = schedules
         self._is_ending = False
         self._prepare_turn()
+
+    @property
+    def begun(self) -> int:
+        """How many turns have made an attempt at their fault."""
+        return len(self._attempted)
 
     def end(self) -> None:
         """Stop the fault in force early, and begin no other. An operation that is under way finishes first."""
@@ -63,6 +67,8 @@ class TurnGenerator:
 
     def next(self, ctx: Context) -> Op | Pending | None:
         """Return the next operation of the current turn, or of the following one."""
+        if self._is_ending:
+            self._executor.abort()
         while (answer := self._turn.next(ctx)) is None:
             if self._is_ending:
                 return None
@@ -72,26 +78,12 @@ class TurnGenerator:
         return later(ctx, min(answer.time, ctx.time + POLL_NS))  # ``end`` cannot wake the interpreter
 
     def update(self, op: Op) -> None:
-        """Track the progress of the current turn."""
-        self._faults.update(op)
-        if op.f == HEAL_ALL:
-            self._is_ending |= bool(op.error)
-        elif op.f.startswith("stop-"):
-            self._has_stopped = True
-        elif not self._has_begun:
-            self._has_begun = True
-            self.begun += 1
+        """Pass an entry on to the current turn. A healing that has failed ends all turns."""
+        self._executor.update(op)
+        self._is_ending |= op.f == HEAL_ALL and bool(op.error)
 
     def _prepare_turn(self) -> None:
-        self._faults = ScheduleGenerator(next(self._schedules), real=True)
-        self._turn: Generator = sequence(each(self._next_of_fault), self._nemesis.healing())
-        self._has_begun = False
-        self._has_stopped = False
-
-    def _next_of_fault(self, ctx: Context) -> Op | Pending | None:
-        """Return the next start or stop of this turn's fault. The healing takes over from a stop that has failed."""
-        if self._has_stopped or (self._is_ending and self._faults.is_quiet):
-            return None
-        if self._is_ending:
-            self._faults.end_all()
-        return self._faults.next(ctx)
+        schedule = next(self._schedules)
+        policy = Drawn(schedule, real=True, most_repairs=1)  # the healing takes over from a repair that has failed
+        self._executor = Executor(schedule, policy, listener=lambda outcome: self._attempted.add(outcome.fault.id))
+        self._turn: Generator = sequence(self._executor, self._nemesis.healing())

@@ -18,8 +18,8 @@ from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
 from quorumquake.harness.drill.disaster.link import DisasterFaults
 from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
-from quorumquake.harness.drill.orders import Orders
 from quorumquake.harness.drill.pace import Pace
+from quorumquake.harness.drill.player import Player
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
@@ -100,11 +100,11 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
         self._plan = run.schedule.drill
         self._workload = cast("Payments", run.workload)
         self._keys = list(self._workload.account_keys())
-        self._orders = Orders()
+        self._player = Player(run)
         self._service = ServiceLevel()
         self._pace = Pace(self._workload, run.rate, is_free=self.spec.may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
-        self._injector = DisasterFaults(self._orders)
+        self._injector = DisasterFaults(self._player)
         self._disaster: Course | None = None
         if (name := self._plan.rows[0].name) in DISASTERS:
             self._disaster = Course(run, name, self._injector)
@@ -132,7 +132,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
             clock,
             watch.lookout,
             watch,
-            orders=self._orders,
+            player=self._player,
             service=self._service,
             pace=self._pace,
             record=self._record,
@@ -155,7 +155,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
         if phase != "main":
             return generator
         load = Modified(self._load, self._next_payment) if self._disaster else self._load
-        return unless(any_of(load, on_nemesis(self._orders)), lambda: bool(self._rows and self._rows.done()))
+        return unless(any_of(load, on_nemesis(self._player)), lambda: bool(self._rows and self._rows.done()))
 
     def _next_payment(self, ctx: Context) -> NextOp:
         is_held = self._disaster is not None and self._disaster.holds_load

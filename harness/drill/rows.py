@@ -10,14 +10,14 @@ from msgspec.structs import replace
 from quorumquake.cluster.api.drill import Lookout, Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.op import UPGRADE, Op
+from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, why_no_majority
 from quorumquake.harness.drill.majorities import Majorities
-from quorumquake.harness.drill.orders import Orders, Played
 from quorumquake.harness.drill.pace import Pace
+from quorumquake.harness.drill.player import Played, Player
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
@@ -38,7 +38,7 @@ _RAISE_SCORE: Final = ("disk-latency", "cpu-starve", "disk-stall", "disk-slow")
 
 
 class Rows:
-    """Runs the rows of a drill. ``orders`` must be a part of the main phase, and ``service`` must get the payments."""
+    """Runs the rows of a drill. ``player`` must be a part of the main phase, and ``service`` must get the payments."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class Rows:
         lookout: Lookout,
         watch: Watch,
         *,
-        orders: Orders,
+        player: Player,
         service: ServiceLevel,
         pace: Pace,
         record: Callable[[Entry], None],
@@ -58,7 +58,7 @@ class Rows:
         self._clock = clock
         self._lookout = lookout
         self._watch = watch
-        self._orders = orders
+        self._player = player
         self._service = service
         self._pace = pace
         self._record = record
@@ -122,12 +122,13 @@ class Rows:
         if reason := why_no_majority(steps, min(len(region.voters) for region in self._watch.regions)):
             raise NotApplicable(reason)
         score = await self._await_targets(steps)
-        first_id = self._orders.next_id
-        ids = list(range(first_id, first_id + len(steps))) or self._orders.take_ids(len(self._topology.servers))
+        first_id = self._player.next_id
+        ids = list(range(first_id, first_id + len(steps))) or self._player.take_ids(len(self._topology.servers))
         self._record(Started(self._clock.now(), row.name, ids, score if score > _FRESH_SCORE else 0))
         self._run.watcher.say(title + self._summary(steps))
         played, forced = await self._play(steps) if steps else (await self._upgrade(ids), [])
-        hit = servers_hit(played.nodes, (step.plan for step in steps), self._topology.servers)
+        nodes = (node for outcome in played.outcomes for node in outcome.targets)
+        hit = servers_hit(nodes, (step.plan for step in steps), self._topology.servers)
         why_unrepaired = self._why_in_force()
         ended = await self._recovery.after(row.name, hit, played.repair, is_last=is_last)
         if why_unrepaired:
@@ -216,7 +217,7 @@ class Rows:
         )
         async with asyncio.TaskGroup() as group:
             following = group.create_task(majorities.follow())
-            played = await self._orders.play(steps, nemesis)
+            played = await self._player.play(steps)
             following.cancel()
         return played, majorities.forced
 
@@ -229,20 +230,16 @@ class Rows:
         """Upgrade one server after the other, until one fails."""
         next_step = self._run.features.get(UpgradesServers).next_step
         for fault_id in ids:
-            done = None
+            outcome = None
             for _ in range(_UPGRADE_TRIES):
-                done = await self._orders.carry_out(next_step(fault_id))
-                if done.value.get("targets"):
+                outcome = await self._player.perform(UPGRADE, next_step(fault_id).value, fault_id)
+                if outcome.targets:
                     break
                 await self._pause(_RETRY_NS)
-            if done is None or not _is_verified(done):
+            if outcome is None or outcome.why_failed:
                 break
         now = self._clock.now()
         return Played([], (now, now), "")
 
     async def _pause(self, ns: int) -> None:
         await self._clock.sleep_until(self._clock.now() + ns)
-
-
-def _is_verified(done: Op) -> bool:
-    return not done.error and done.value["evidence"]["verified"]

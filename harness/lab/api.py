@@ -21,8 +21,8 @@ from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError, UsageError, describe
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab import client
-from quorumquake.harness.lab.desk import DESK, Desk
 from quorumquake.harness.lab.options import LAB_PAGE, OF_LAB
+from quorumquake.harness.lab.order_queue import ORDER_QUEUE, OrderQueue
 from quorumquake.harness.lab.plan import lab_spec
 from quorumquake.harness.records.live import Snapshot
 from quorumquake.harness.records.orders import Address, Answer, End, Heal, Inject, LabOrder, SetRate, WaitFor, WriteNote
@@ -205,7 +205,7 @@ def _serve(connection: socket.socket) -> None:
             connection.sendall(frame(pickle.dumps(message)))
 
     def carry_out(plan: Plan, address: Address) -> ExitCode:
-        threading.Thread(target=_end_with_caller, args=(connection, DESK.get()), daemon=True).start()
+        threading.Thread(target=_end_with_caller, args=(connection, ORDER_QUEUE.get()), daemon=True).start()
         reply(address)
         done = run(plan)
         reply((done.folder.path.absolute(), done.results, done.code, done.failure, done.got_signal))
@@ -229,12 +229,12 @@ def _serve(connection: socket.socket) -> None:
         reply(failure)
 
 
-def _end_with_caller(connection: socket.socket, desk: Desk) -> None:
+def _end_with_caller(connection: socket.socket, queue: OrderQueue) -> None:
     """Wait until the caller shuts the socket down or dies. Then end the lab, or its start."""
     with contextlib.suppress(OSError):
         connection.recv(1)
-    if desk.menu is None:
+    if queue.menu is None:
         os.kill(os.getpid(), signal.SIGTERM)
-    while desk.menu is None:
+    while queue.menu is None:
         machine_clock.sleep(_POLL_S)
-    desk.submit(End())
+    queue.submit(End())

@@ -1,4 +1,4 @@
-"""Carries out a lab: an ordinary run, a desk for its orders, and the page in front of that desk."""
+"""Carries out a lab: an ordinary run, a queue for its orders, and the page that fills this queue."""
 
 from collections.abc import Callable
 from contextlib import closing
@@ -8,7 +8,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.lab.addresses import RunningLab, published
-from quorumquake.harness.lab.desk import DESK, Desk
+from quorumquake.harness.lab.order_queue import ORDER_QUEUE, OrderQueue
 from quorumquake.harness.live.server import with_page
 from quorumquake.harness.records.orders import Address
 from quorumquake.harness.run.plan import Plan, plan_run
@@ -32,10 +32,12 @@ def run_lab(
         raise UsageError("a lab cannot run on Kubernetes, because no order reaches a run in a job: give a --hosts file")
     plan = plan_run(spec)
     title = printable(spec.name or f"{spec.workload}{tested_cluster(spec.cluster)}")
-    desk = Desk()
+    queue = OrderQueue()
 
     def take_orders(address: Address) -> ExitCode:
-        with published(RunningLab(address, title)), DESK.set(desk), closing(desk):
+        with published(RunningLab(address, title)), ORDER_QUEUE.set(queue), closing(queue):
             return carry_out(plan, address)
 
-    return with_page(take_orders, Path(spec.out), port=port, metrics=metrics, orders=desk, idle_step="starting the lab")
+    return with_page(
+        take_orders, Path(spec.out), port=port, metrics=metrics, orders=queue, idle_step="starting the lab"
+    )

@@ -17,10 +17,10 @@ from quorumquake.harness.feature import Feature, Phase, ServerNeeds, Stage
 from quorumquake.harness.feature.rare_hooks import TakesSignals
 from quorumquake.harness.feature.services import AmendsSnapshots
 from quorumquake.harness.history.fault_table import OUTAGE
-from quorumquake.harness.lab.clerk import Clerk
-from quorumquake.harness.lab.desk import DESK, Desk
+from quorumquake.harness.lab.generator import LabGenerator
 from quorumquake.harness.lab.guards import Guards
 from quorumquake.harness.lab.menu import NO_OUTAGE, needs_of_lab
+from quorumquake.harness.lab.order_queue import ORDER_QUEUE, OrderQueue
 from quorumquake.harness.records.live import WINDOW_S, Mark, Snapshot
 from quorumquake.harness.records.orders import LAB, Note
 from quorumquake.harness.system import machine_clock
@@ -35,7 +35,7 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
     """Adds the ordered faults to the main phase, which ends at an order, at Ctrl-C or at the time limit."""
 
     stage = Stage.MAIN_PHASE  # so that its faults stand where those of its scenario will
-    _clerk: Clerk | None = None
+    _generator: LabGenerator | None = None
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -61,10 +61,10 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
             raise UsageError(f"{other} plans its own faults, so it does not work in a lab")
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology, cluster: Cluster) -> Schedule:
-        return replace(schedule, of_orders=topology)
+        return replace(schedule, topology_for_added=topology)
 
     def join(self) -> bool:
-        self._desk = DESK.get() or Desk()
+        self._queue = ORDER_QUEUE.get() or OrderQueue()
         self._paced = (0, 0.0)  # a time of the history, and when it was due on the monotonic clock
         self._has_signal = False
         return True
@@ -77,31 +77,31 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
             try:
                 yield
             finally:
-                if self._clerk:
-                    self._clerk.close()
+                if self._generator:
+                    self._generator.close()
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase != "main":
             return generator
-        self._clerk = Clerk(self.run, self._desk, self._guards, generator, self._record)
-        return self._clerk
+        self._generator = LabGenerator(self.run, self._queue, self._guards, generator, self._record)
+        return self._generator
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
         due = 0.0
         while True:
-            if self._clerk and machine_clock.monotonic() >= due:
+            if (generator := self._generator) and machine_clock.monotonic() >= due:
                 with contextlib.suppress(EnvironmentFailure):  # the last version reports it
-                    scenario = self._clerk.experiment.scenario(self.spec, self.run.rate.changes, self._clerk.now)
+                    scenario = generator.experiment.scenario(self.spec, self.run.rate.changes, generator.now)
                     await asyncio.to_thread(self.run.save_scenario, *scenario)
                 due = machine_clock.monotonic() + _SAVE_S
             await clock.sleep_until(clock.now() + SECOND)
 
     def observe(self, op: Op) -> None:
-        if op.f == HEAL_ALL and self._clerk:  # another feature may have ended the main phase
-            self._clerk.close()
+        if op.f == HEAL_ALL and self._generator:  # another feature may have ended the main phase
+            self._generator.close()
 
     def tick(self, recorded_until: int) -> None:
-        if self.spec.speed and self._desk.is_open:
+        if self.spec.speed and self._queue.is_open:
             (before, due), now = self._paced, machine_clock.monotonic()
             due = max(due + (recorded_until - before) / SECOND / self.spec.speed, now - _SLACK_S)
             self._paced = (recorded_until, due)
@@ -109,36 +109,33 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
                 machine_clock.sleep(due - now)
 
     def take_signal(self) -> bool:
-        if self._clerk is None or self._has_signal:
+        if self._generator is None or self._has_signal:
             return False
-        self._has_signal = self._clerk.must_end = True
+        self._has_signal = self._generator.must_end = True
         return True
 
     def close(self) -> None:
-        self._desk.close()
-        if clerk := self._clerk:
+        self._queue.close()
+        if generator := self._generator:
             with contextlib.suppress(EnvironmentFailure):  # the run writes it again with the verdict
-                ended = min(clerk.now, clerk.end)
-                self.run.save_scenario(*clerk.experiment.scenario(self.spec, self.run.rate.changes, ended))
+                ended = min(generator.now, generator.end)
+                self.run.save_scenario(*generator.experiment.scenario(self.spec, self.run.rate.changes, ended))
 
     def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
-        if (clerk := self._clerk) is None:
+        if (generator := self._generator) is None:
             return snapshot
-        ends = {
-            number: (clerk.origin + step.fault.stop) / SECOND
-            for number, step in clerk.experiment.steps.items()
-            if step.has_end and step.fault.duration
-        }
+        stops = generator.experiment.planned_stops()
+        ends = {number: (generator.origin + stop) / SECOND for number, stop in stops.items()}
         marks = [
             Mark(entry.time / SECOND, "note", entry.text)
             if isinstance(entry, Note)
             else Mark(entry.time / SECOND, "rate", f"rate {entry.rate:g}/s")
-            for entry in clerk.entries
+            for entry in generator.entries
             if entry.time / SECOND > snapshot.now - WINDOW_S
         ]
         return replace(
             snapshot,
-            limit=(clerk.origin + clerk.end) / SECOND,
+            limit=(generator.origin + generator.end) / SECOND,
             faults=[replace(fault, until=ends.get(fault.id)) for fault in snapshot.faults],
             marks=sorted([*snapshot.marks, *marks], key=lambda mark: mark.time),
         )

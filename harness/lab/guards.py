@@ -19,7 +19,7 @@ from quorumquake.harness.feature import Run, WatchesCluster
 from quorumquake.harness.lab.menu import LONGEST_ON_HOSTS_NS, allows_clients, forms_of, from_form
 from quorumquake.nemesis.active_faults import ActiveFault, has_majority
 from quorumquake.nemesis.blast_radius import require_allowed
-from quorumquake.nemesis.client import ROW_THREADS
+from quorumquake.nemesis.client import ADDED_THREADS
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.own_faults import OWN
 from quorumquake.nemesis.registry import FAULTS
@@ -41,7 +41,7 @@ class Guards:
     """
 
     def __init__(self, run: Run) -> None:
-        topology = run.schedule.of_orders
+        topology = run.schedule.topology_for_added
         assert topology is not None
         assert run.nemesis is not None
         self._run = run
@@ -89,8 +89,8 @@ class Guards:
 
     def preview(self, fault: PlannedFault, others: Sequence[ActiveFault]) -> ActiveFault:
         """Return the targets and effects that a fault would have beside ``others``, which may not have begun yet."""
-        if len(others) >= ROW_THREADS:
-            raise UsageError(f"a lab has at most {ROW_THREADS} faults at a time: heal one first")
+        if len(others) >= ADDED_THREADS:
+            raise UsageError(f"a lab has at most {ADDED_THREADS} faults at a time: heal one first")
         kind, seen = FAULTS[fault.kind], ActiveFault(fault.id, fault.kind, [])
         if isinstance(kind, LastingFault):
             self._resolve(kind, fault, seen, others)
@@ -123,12 +123,14 @@ class Guards:
         groups = raft_groups(self._topology.pds, regions) | ({} if regions else {-1: self._topology.stores})
 
         def without_majority(faults: Sequence[ActiveFault]) -> set[int]:
-            effects, stopped = [effect for each in faults for effect in each.effects], without_writes(faults)
+            effects, stopped = [effect for active in faults for effect in active.effects], without_writes(faults)
             return {group for group, voters in groups.items() if voters and not has_majority(voters, effects, stopped)}
 
         lost = without_majority([*others, fault]) - without_majority(others)
-        of_stores = count(len(lost - {PD_GROUP}), "region") if regions else "the stores"
-        words = " and ".join(["PD"] * (PD_GROUP in lost) + [of_stores] * bool(lost - {PD_GROUP}))
+        parts = ["PD"] if PD_GROUP in lost else []
+        if lost_regions := lost - {PD_GROUP}:
+            parts.append(count(len(lost_regions), "region") if regions else "the stores")
+        words = " and ".join(parts)
         if lost and self._hosts and not self._hosts.hosts_file.majority:
             raise UsageError(f"this would leave {words} without a majority, which the hosts file does not allow")
         return words

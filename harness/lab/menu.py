@@ -22,7 +22,7 @@ from quorumquake.nemesis.situation import PD, TIKV, Topology
 
 LONGEST_ON_HOSTS_NS: Final = 300 * SECOND
 NO_OUTAGE: Final = "an outage runs alone after a calm, so a lab has none: order the plain fault for a long time"
-_BESIDE_SERVERS: Final = frozenset({Setup.PROXY})  # these change no setting of theirs
+_NEUTRAL_SETUPS: Final = frozenset({Setup.PROXY})  # these change no setting of a server
 _FLAGS: Final = {"true": True, "false": False}
 _MARKS: Final = ("again", "beside")  # a drawn schedule sets these parameters, and they change no fault
 
@@ -31,7 +31,7 @@ def needs_of_lab(options: RunOptions) -> ServerNeeds:
     """Return what our own cluster gets for the faults that need no ``--nemesis``. Disks are optional."""
     if not options.cluster_choice.owned:
         return ServerNeeds()
-    nemeses = nemeses_where(lambda row: row.setup and _BESIDE_SERVERS.issuperset(row.setup))
+    nemeses = nemeses_where(lambda row: row.setup and _NEUTRAL_SETUPS.issuperset(row.setup))
     return ServerNeeds(setups=(Setup.DISKS,), nemeses=nemeses)
 
 
@@ -45,7 +45,7 @@ def why_not_allowed(kind: str, options: RunOptions) -> str:
         return "on this cluster there is no rolling restart"
     if options.preload and kind_row(kind).disk == "damages":
         return "it replaces a store, which takes too long with --preload"
-    lacking = [setup.value for setup in row.setup if setup not in _BESIDE_SERVERS and kind not in WITHOUT_SETUP]
+    lacking = [setup.value for setup in row.setup if setup not in _NEUTRAL_SETUPS and kind not in WITHOUT_SETUP]
     reasons = (
         ("this lab has only the faults that its command names", not options.cluster_choice.owned),
         ("it does not suit the workload raw", options.uses_raw and not row.fits_raw),
@@ -77,7 +77,7 @@ def forms_of(options: RunOptions, cluster: Cluster, topology: Topology) -> list[
             on_link,
             lasts,
             LONGEST_ON_HOSTS_NS / SECOND if lasts and options.is_guest else None,
-            [_field_of(each) for each in fault.parameters if each.name not in _MARKS],
+            [_field_of(parameter) for parameter in fault.parameters if parameter.name not in _MARKS],
             # A cluster lacks some abilities only because the lab did not ask for them.
             of_cluster or of_options if options.simulated else of_options or of_cluster,
         )

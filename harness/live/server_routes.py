@@ -49,7 +49,7 @@ type Endpoint = Callable[[Request], Awaitable[Response]]
 
 
 class Orders(Protocol):
-    """Takes the orders of a lab; see ``harness.lab.desk``."""
+    """Takes the orders of a lab; see ``harness.lab.order_queue``."""
 
     menu: Menu | None
 

@@ -28,7 +28,7 @@ from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of
-from quorumquake.nemesis.schedule_generator import ScheduleGenerator
+from quorumquake.nemesis.executor.executor import Executor
 from quorumquake.nemesis.steps import REST_NS
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
@@ -49,8 +49,7 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
     paced = _paced(load, rate, "rate") if spec.operations is None else clients(written(spec.operations))
     main = time_limit(wrapped("paced load", paced), limit_ns)
     if nemesis is not None:
-        faults = nemesis.generator()
-        faults.awaits_clients = spec.operations is None
+        faults = nemesis.executor(awaits_clients=spec.operations is None)
         if spec.ends_with_faults:
             main = _until_rested(main, faults)
         main = any_of(main, time_limit(faults, limit_ns + nemesis.overtime_ns))
@@ -59,7 +58,7 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
     return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))
 
 
-def _until_rested(load: Generator, faults: ScheduleGenerator) -> Generator:
+def _until_rested(load: Generator, faults: Executor) -> Generator:
     """End the load when it has gone on for a while after the last fault."""
     rest = time_limit(load, REST_NS)
     return Modified(load, lambda ctx: rest.next(ctx) if faults.is_done else load.next(ctx))

@@ -14,12 +14,12 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
+from quorumquake.nemesis.executor.written import awaited
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.scenario_notes import has_random_start
 from quorumquake.nemesis.step_checks import named_targets
 from quorumquake.nemesis.steps import REST_NS, longest_ns
 from quorumquake.nemesis.targets import PICKS
-from quorumquake.nemesis.written_order import awaited
 
 HEADER: Final = "# To repeat this run: quorumquake run --scenario FILE"
 _ELECTION_NS: Final = 20 * SECOND

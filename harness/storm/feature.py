@@ -142,9 +142,10 @@ class StormRanges(RecordedCheck, NeedsSettling, LimitsSafePoint):
         if phase != "main":
             return generator
         assert self.run.nemesis is not None
-        self._faults = self.run.nemesis.generator()
-        self._faults.awaits_clients = False  # some client always waits for a range that is cut off
-        self._faults.skips_held = self.spec.faults is None  # or they would hit several stores at once
+        self._faults = self.run.nemesis.executor(
+            awaits_clients=False,  # some client always waits for a range that is cut off
+            skips_held=self.spec.faults is None,  # or they would hit several stores at once
+        )
         storm = on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, STORM, {"id": 0}))]))
         main = time_limit(any_of(storm, self._load, self._faults), self.spec.time_limit_ns)
         return unless(main, lambda: self._is_over)
@@ -158,7 +159,7 @@ class StormRanges(RecordedCheck, NeedsSettling, LimitsSafePoint):
 
     def tick(self, recorded_until: int) -> None:
         assert self.run.nemesis is not None
-        self._faults.held = bool(self._ground.parked)
+        self._faults.hold(is_held=bool(self._ground.parked))
         effects = (effect for fault in self.run.nemesis.in_force() for effect in fault.effects)
         if any("dead" in effect.holds_down.values() for effect in effects):
             self._ground.last_death = self._ground.clock.now()

@@ -99,7 +99,7 @@ class Upgrade(Feature, UpgradesServers):
         def go_on() -> Generator:
             return sequence() if upgrade.is_over else until(self._load, lambda: upgrade.is_over, _CHECK_NS)
 
-        faults = UpgradeGenerator(run.nemesis.generator(), run.schedule.upgrade, upgrade, run.cluster.faults.pd_leader)
+        faults = UpgradeGenerator(run.nemesis.executor(), run.schedule.upgrade, upgrade, run.cluster.faults.pd_leader)
         return _BetweenSteps(any_of(sequence(time_limit(self._load, limit_ns), deferred(go_on)), faults), 2 * limit_ns)
 
     def observe(self, op: Op) -> None:

@@ -9,8 +9,9 @@ from quorumquake.harness.core.generators import is_taken, later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import INFO, NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.executor.executor import RETRY_NS, Executor
+from quorumquake.nemesis.executor.policy import POLL_NS
 from quorumquake.nemesis.schedule import UpgradePlan
-from quorumquake.nemesis.schedule_generator import POLL_NS, RETRY_NS, ScheduleGenerator
 from quorumquake.nemesis.situation import NotApplicable, Topology
 
 STEP_NS: Final = 10 * SECOND  # what a step usually takes; the main phase goes on if it takes longer
@@ -83,7 +84,7 @@ class UpgradeGenerator:
     """
 
     def __init__(
-        self, faults: ScheduleGenerator, plan: UpgradePlan, upgrade: RollingUpgrade, pd_leader: Callable[[], str | None]
+        self, faults: Executor, plan: UpgradePlan, upgrade: RollingUpgrade, pd_leader: Callable[[], str | None]
     ) -> None:
         self._faults = faults
         self._plan = plan
@@ -102,7 +103,7 @@ class UpgradeGenerator:
             return PENDING
         due = self._origin + self._due
         steps_left = not self._upgrade.is_over
-        self._faults.held = steps_left and ctx.time >= due - QUIET_NS
+        self._faults.hold(is_held=steps_left and ctx.time >= due - QUIET_NS)
         if steps_left and ctx.time >= due:
             self._faults.end_all()
             if self._faults.is_quiet and any(isinstance(thread, str) for thread in ctx.free):

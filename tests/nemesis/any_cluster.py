@@ -35,7 +35,7 @@ async def run_schedule(cluster: Cluster, schedule: Schedule, journal: Journal | 
     try:
         await interpret(
             clock=Since(cluster.clock),
-            generator=phases(time_limit(nemesis.generator(), schedule.limit_ns), nemesis.healing()),
+            generator=phases(time_limit(nemesis.executor(), schedule.limit_ns), nemesis.healing()),
             open_client=lambda _process: None,
             nemesis=nemesis,
             nemesis_threads=nemesis.threads,

@@ -13,7 +13,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import PlannedFault
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from tests.cluster.virtual_time import in_virtual_time
-from tests.nemesis.test_schedule_generator import play
+from tests.nemesis.test_executor import play
 
 STORES = ("kv1", "kv2", "kv3", "kv4")
 

@@ -87,7 +87,7 @@ def play(cluster, client, limit_ns: int) -> History:
     cluster.run(
         interpret(
             clock=cluster.loop,
-            generator=phases(time_limit(client.generator(), limit_ns), client.healing()),
+            generator=phases(time_limit(client.executor(), limit_ns), client.healing()),
             open_client=lambda process: None,
             nemesis=client,
             nemesis_threads=client.threads,

@@ -9,17 +9,17 @@ from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.nemesis import agenda
+from quorumquake.nemesis.executor import late_splits
 from quorumquake.nemesis.schedule import Schedule
-from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import Topology
+from tests.support.executors import executor_of
 
 
-def test_the_generator_looks_only_at_the_first_overdue_fault_of_each_kind(monkeypatch):
+def test_the_executor_looks_only_at_the_first_overdue_fault_of_each_kind(monkeypatch):
     faults = [PlannedFault(number, ("kill", "pause")[number % 2], number, SECOND, {}) for number in range(1, 2000)]
-    generator = ScheduleGenerator(Schedule(tuple(faults)), real=True, one_at_a_time=True)
+    generator = executor_of(Schedule(tuple(faults)), one_at_a_time=True)
     asked = []
-    monkeypatch.setattr(generator, "_must_wait", lambda op, _: asked.append(op.value["id"]) or op.value["id"] != 2)
+    monkeypatch.setattr(generator, "_is_ready", lambda entry, _: asked.append(entry.fault.id) or entry.fault.id == 2)
 
     def ask(time):
         return generator.next(Context(time, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))
@@ -31,10 +31,10 @@ def test_the_generator_looks_only_at_the_first_overdue_fault_of_each_kind(monkey
 
 
 def test_each_merge_gets_a_split_and_failing_merges_get_few(monkeypatch):
-    monkeypatch.setattr(agenda, "LONG_RUN", 1)
+    monkeypatch.setattr(late_splits, "LONG_RUN", 1)
     merge = PlannedFault(2, "merge", 0, 0, {"key": 0})
     schedule = Schedule((PlannedFault(1, "split", 0, 0, {"key": 0}), merge))
-    splits, some_left = (agenda.LateSplits(schedule, Topology((), (), keys)) for keys in (1, 2))
+    splits, some_left = (late_splits.LateSplits(schedule, Topology((), (), keys)) for keys in (1, 2))
     assert not splits.after(merge, SECOND, verified=True)
     for each in (splits, some_left):
         each.observe(Op(0, 0, 0, INVOKE, "read", None))
@@ -53,6 +53,6 @@ def test_splits_and_merges_go_on_only_in_a_long_run(judged, monkeypatch):
         return Counter(op.f for op in done if op.time > 50 * SECOND)
 
     assert not verified().keys() & {"split", "merge"}
-    monkeypatch.setattr(agenda, "LONG_RUN", 50)
+    monkeypatch.setattr(late_splits, "LONG_RUN", 50)
     late = verified()
     assert min(late["split"], late["merge"]) >= 3

@@ -1,4 +1,4 @@
-"""The generator keeps the order of steps, however long each operation takes and whichever fails."""
+"""The executor keeps the order of steps, however long each operation takes and whichever fails."""
 
 import heapq
 
@@ -10,9 +10,11 @@ from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import NEMESIS, STATE_LOST, WAIT_FOR, WAITED, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.drill.player import MAX_REPAIRS, Measured
+from quorumquake.nemesis.executor.written import Written
 from quorumquake.nemesis.scenario_faults import read_faults
 from quorumquake.nemesis.schedule import Schedule
-from quorumquake.nemesis.schedule_generator import MAX_REPAIRS, ScheduleGenerator
+from tests.support.executors import executor_of
 
 PROVED = {"evidence": {"verified": True, "measured": {WAITED: "a while"}}}
 UNPROVED = {"evidence": {"verified": False}}
@@ -37,7 +39,7 @@ def play(generator, answer=lambda _: (SECOND, PROVED, None)):
 
 def row_of(*tables):
     faults = read_faults([{"kind": "kill", "for": 30, **table} for table in tables], [""] * len(tables), None)
-    return ScheduleGenerator(Schedule(faults), real=True, keeps_times=True, measured=True)
+    return executor_of(Schedule(faults), Measured)
 
 
 @st.composite
@@ -59,7 +61,7 @@ def steps(draw):
 def test_each_step_begins_exactly_when_its_order_says(tables, failing, took_s, in_a_row):
     failing = set() if in_a_row else failing
     faults = Schedule.of(read_faults(tables, [""] * len(tables), None), 10_000 * SECOND).faults
-    generator = ScheduleGenerator(Schedule(faults), real=True, keeps_times=True, measured=in_a_row)
+    generator = executor_of(Schedule(faults), Measured if in_a_row else Written)
 
     def answer(op):
         return took_s * SECOND, UNPROVED if op.f == "start-kill" and op.value["id"] in failing else PROVED, None
@@ -128,6 +130,6 @@ def test_a_step_of_a_row_follows_each_earlier_repair():
 
 def test_a_row_fails_if_its_steps_cannot_overlap():
     faults = read_faults([{"kind": "kill", "for": 30}, {"kind": "kill", "at": 5, "for": 5}], ["", ""], None)
-    row = ScheduleGenerator(Schedule(faults), real=True, one_at_a_time=True, keeps_times=True, measured=True)
+    row = executor_of(Schedule(faults), Measured, one_at_a_time=True)
     play(row)
     assert "overlap with fault 1" in row.failure

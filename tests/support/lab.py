@@ -1,4 +1,4 @@
-"""Drives a simulated lab through a desk, with orders at times of its history, and on a virtual clock."""
+"""Drives a simulated lab through a queue, with orders at times of its history, and on a virtual clock."""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -11,7 +11,7 @@ from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.lab.desk import DESK, Desk
+from quorumquake.harness.lab.order_queue import ORDER_QUEUE, OrderQueue
 from quorumquake.harness.lab.plan import lab_spec
 from quorumquake.harness.records.orders import Answer, Inject, LabOrder, Menu
 from quorumquake.harness.run.plan import plan_run
@@ -39,8 +39,8 @@ def inject(kind: str, on: Any = None, seconds: float | None = None, *, confirmed
 
 
 class _User(Watcher):
-    def __init__(self, desk: Desk, script: Script) -> None:
-        self._desk = desk
+    def __init__(self, queue: OrderQueue, script: Script) -> None:
+        self._queue = queue
         self._left = deque(script)
         self.answers: list[Future[Answer]] = []
 
@@ -49,7 +49,7 @@ class _User(Watcher):
             if callable(step := self._left.popleft()[1]):
                 step()
             else:
-                self.answers.append(self._desk.submit(step))
+                self.answers.append(self._queue.submit(step))
 
 
 def run_lab(
@@ -66,9 +66,9 @@ def run_lab(
     """
     usual = {"seed": 1, "time_limit": "5m", "out": str(out), "speed": 10_000}
     plan = plan_run(lab_spec(workload, read_options(usual | options, RUN | SERVERS), {}))
-    desk = Desk()
-    user = _User(desk, script)
-    with DESK.set(desk), in_force(clock or VirtualClock()):
+    queue = OrderQueue()
+    user = _User(queue, script)
+    with ORDER_QUEUE.set(queue), in_force(clock or VirtualClock()):
         finished = run(plan, user)
-    assert desk.menu is not None
-    return EndedLab(finished, [answer.result(0) for answer in user.answers], desk.menu)
+    assert queue.menu is not None
+    return EndedLab(finished, [answer.result(0) for answer in user.answers], queue.menu)

@@ -169,7 +169,8 @@ class Course:
         assert self._states is not None
         injector, far, clock = self.injector, self._far, self._clock
         faults = self._link.faults + self._disaster.kills
-        self._record(Started(clock.now(), self._name, list(range(injector.next_id, injector.next_id + faults))))
+        first_id = injector.player.next_id
+        self._record(Started(clock.now(), self._name, list(range(first_id, first_id + faults))))
         self._record(Struck(clock.now(), moment))
         usual_s = self._sites.wait_ns / SECOND + _AFTER_ASYNC_S
         try:
@@ -194,7 +195,7 @@ class Course:
     async def _lose_for_good(self, moment: list[str], gaps: dict[int, int], recovery: Recovery) -> Ended:
         clock = self._clock
         lost = list(self._cluster.hosts) if self._backups else self._near
-        self._record(Started(clock.now(), self._name, [self.injector.next_id]))
+        self._record(Started(clock.now(), self._name, [self.injector.player.next_id]))
         try:
             fault = await self.injector.start(DISASTER, lost, partial(self._take_down, lost, moment, gaps))
             self._record(await self._recover(lost))

@@ -5,9 +5,9 @@ from functools import partial
 from typing import Final, Literal
 
 from quorumquake.cluster.api import Cut, Evidence, Faults
-from quorumquake.harness.core.op import INFO, NEMESIS, Op
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.drill.orders import Orders
+from quorumquake.harness.drill.player import Player
 from quorumquake.harness.feature import NemesisOps
 from quorumquake.harness.records.drill.disaster_entries import Apart
 from quorumquake.harness.records.drill.disasters import DISASTER, SITE_LINK
@@ -25,13 +25,12 @@ class DisasterFaults:
     """Runs a step of a disaster as an operation of the nemesis, so that the history records it with its evidence.
 
     Attributes:
-        next_id: the id of the next fault.
+        player: gives the operations to the nemesis.
     """
 
-    def __init__(self, orders: Orders) -> None:
-        self._orders = orders
+    def __init__(self, player: Player) -> None:
+        self.player = player
         self._work: tuple[Sequence[str], Work] | None = None
-        self.next_id = 1
 
     def nemesis_ops(self) -> NemesisOps:
         """Return the handlers of the operations."""
@@ -39,20 +38,18 @@ class DisasterFaults:
 
     async def start(self, kind: str, nodes: Sequence[str], work: Work, **plan: str) -> int:
         """Begin a fault of these nodes, and return its id. Raises NotApplicable if it is not verified."""
-        fault_id = self.next_id
-        self.next_id += 1
-        await self._order(f"start-{kind}", fault_id, nodes, work, **plan)
+        (fault_id,) = self.player.take_ids(1)
+        await self._carry_out(f"start-{kind}", fault_id, nodes, work, **plan)
         return fault_id
 
     async def stop(self, kind: str, fault_id: int, nodes: Sequence[str], work: Work) -> None:
         """End a fault. Raises NotApplicable if that is not verified."""
-        await self._order(f"stop-{kind}", fault_id, nodes, work)
+        await self._carry_out(f"stop-{kind}", fault_id, nodes, work)
 
-    async def _order(self, f: str, fault_id: int, nodes: Sequence[str], work: Work, **plan: str) -> None:
+    async def _carry_out(self, f: str, fault_id: int, nodes: Sequence[str], work: Work, **plan: str) -> None:
         self._work = (nodes, work)
-        done = await self._orders.carry_out(Op(-1, 0, NEMESIS, INFO, f, {"id": fault_id, **plan}))
-        if done.error:
-            raise NotApplicable(f"{f} failed: {done.error}")
+        if error := (await self.player.perform(f, plan, fault_id)).error:
+            raise NotApplicable(f"{f} failed: {error}")
 
     async def _perform(self, op: Op) -> Op:
         async def perform() -> Performed:

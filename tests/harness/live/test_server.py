@@ -15,7 +15,7 @@ import pytest
 from quorumquake import EnvironmentFailure, ExitCode, RunFolder, make_spec, plan_run, run
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.lab import client
-from quorumquake.harness.lab.desk import Desk
+from quorumquake.harness.lab.order_queue import OrderQueue
 from quorumquake.harness.live import server
 from quorumquake.harness.live.server import MOST_CONNECTIONS, with_page
 from quorumquake.harness.live.server_board import MOST_EARLIER, Board
@@ -33,14 +33,14 @@ DATA = (("GET", "/api/view"), ("GET", "/api/menu"), ("POST", "/api/order"), ("PO
 
 
 @pytest.fixture
-def desk():
-    desk = Desk()
-    desk.menu = Menu([], 1)
-    return desk
+def queue():
+    queue = OrderQueue()
+    queue.menu = Menu([], 1)
+    return queue
 
 
 @pytest.fixture
-def serve(tmp_path, desk, virtual_clock):
+def serve(tmp_path, queue, virtual_clock):
     """Decorate a function with it to call that with the address and a client, while the server runs."""
 
     def call(test, **options):
@@ -49,7 +49,7 @@ def serve(tmp_path, desk, virtual_clock):
                 test(address, http)
             return ExitCode.VALID
 
-        with_page(command, tmp_path, **{"orders": desk} | options)
+        with_page(command, tmp_path, **{"orders": queue} | options)
 
     return call
 
@@ -62,7 +62,7 @@ def stored_run(out, name="20270101T000000Z-seed1", report="<p>the report"):
     return folder
 
 
-def test_only_the_page_itself_needs_no_token(serve, desk):
+def test_only_the_page_itself_needs_no_token(serve, queue):
     @serve
     def _(address, http):
         token = address.token
@@ -77,10 +77,10 @@ def test_only_the_page_itself_needs_no_token(serve, desk):
         assert page.headers["X-Frame-Options"] == "DENY"
         assert "script-src 'sha256-" in page.headers["Content-Security-Policy"]
 
-    assert desk.take() == []
+    assert queue.take() == []
 
 
-def test_other_host_names_and_origins_are_refused_even_with_the_token(serve, desk):
+def test_other_host_names_and_origins_are_refused_even_with_the_token(serve, queue):
     @serve
     def _(address, http):
         own = f"127.0.0.1:{address.port}"
@@ -90,7 +90,7 @@ def test_other_host_names_and_origins_are_refused_even_with_the_token(serve, des
             for method, path in (("GET", "/"), *DATA, ("OPTIONS", "/api/order")):
                 assert http.request(method, path, headers=headers, content=HEAL).status_code == 403, headers
 
-    assert desk.take() == []
+    assert queue.take() == []
 
 
 def test_a_tunnel_may_have_another_port_and_name(serve):
@@ -131,7 +131,7 @@ def test_the_end_waits_only_for_an_open_page(serve, virtual_clock, monkeypatch, 
     assert virtual_clock.now_s - silent_s == pytest.approx(waits_s, abs=0.06)
 
 
-def test_a_wrong_order_is_refused_and_never_reaches_the_run(serve, desk):
+def test_a_wrong_order_is_refused_and_never_reaches_the_run(serve, queue):
     deep = b'{"order": "inject", "fault": {"a": ' + b"[" * 60_000
     wrong = (b"", b"[]", b'{"order": "explode"}', b'{"order": "heal", "all": 1}', b'{"order": "note", "text": "\xff"}')
 
@@ -144,7 +144,7 @@ def test_a_wrong_order_is_refused_and_never_reaches_the_run(serve, desk):
         assert http.post("/api/order", content=large).status_code == 413
         assert http.post("/api/order", content=iter([large])).status_code == 413  # without a length
 
-    assert desk.take() == []
+    assert queue.take() == []
 
 
 def test_a_watching_page_refuses_orders(serve):
@@ -155,20 +155,20 @@ def test_a_watching_page_refuses_orders(serve):
     serve(watch, orders=None)
 
 
-def test_an_order_that_the_run_never_answers_fails_at_the_end(serve, desk):
+def test_an_order_that_the_run_never_answers_fails_at_the_end(serve, queue):
     with ThreadPoolExecutor() as pool:
         answers = []
 
         @serve
         def _(address, http):
             answers.append(pool.submit(client.send, address, Heal()))
-            until(desk.take)
+            until(queue.take)
 
         with pytest.raises(client.OrderFailed, match="has ended"):
             answers[0].result()
 
 
-def test_the_listener_for_prometheus_has_only_the_figures(serve, desk, tmp_path):
+def test_the_listener_for_prometheus_has_only_the_figures(serve, queue, tmp_path):
     port = free_port()
 
     def scrape(address, http):
@@ -223,7 +223,7 @@ def test_the_script_of_a_report_cannot_read_the_token_of_the_page_that_opened_it
 
 
 @pytest.mark.long
-def test_slow_and_vanished_readers_delay_neither_orders_nor_the_end(serve, desk, tmp_path, capfd):
+def test_slow_and_vanished_readers_delay_neither_orders_nor_the_end(serve, queue, tmp_path, capfd):
     stored_run(tmp_path, report="x" * 30_000_000)  # more than the buffers of a connection
     with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
 
@@ -240,10 +240,10 @@ def test_slow_and_vanished_readers_delay_neither_orders_nor_the_end(serve, desk,
             begin(address, f"POST /api/order {headers}Content-Length: 99\r\n\r\n{{")
             begin(address, "no HTTP\r\n\r\n")
             closed = begin(address, f"POST /api/order {headers}Content-Length: {len(HEAL)}\r\n\r\n{HEAL.decode()}")
-            ((_, unheard),) = until(desk.take)
+            ((_, unheard),) = until(queue.take)
             closed.close()
             answer = pool.submit(client.send, address, Heal())
-            ((_, awaited),) = until(desk.take)
+            ((_, awaited),) = until(queue.take)
             for each in (unheard, awaited):
                 each.set_result(Answer("done", "Healed."))
             assert answer.result().text == "Healed."

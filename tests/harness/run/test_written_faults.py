@@ -16,8 +16,9 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.harness.shrink.simulated import simulate_and_judge
+from quorumquake.nemesis.executor.written import Written
 from quorumquake.nemesis.schedule import Schedule
-from quorumquake.nemesis.schedule_generator import ScheduleGenerator
+from tests.support.executors import executor_of
 
 COMPAT = Path(__file__).parents[2] / "compat" / "files"
 KILL = '{ at = "1s", for = "2s", kind = "kill", on = "kv1" }'
@@ -41,7 +42,7 @@ def written(tmp_path, monkeypatch):
 def steps_on_a_stuck_cluster(faults, took_s):
     """Return the second in which each step begins, if no client ever succeeds and each step takes this long."""
     planned = [PlannedFault(0, kind, at * SECOND, lasts * SECOND, {"on": "one"}) for kind, at, lasts in faults]
-    generator = ScheduleGenerator(Schedule.of(planned, 75 * SECOND), real=True, keeps_times=True)
+    generator = executor_of(Schedule.of(planned, 75 * SECOND), Written)
     threads = {0: 0, NEMESIS: NEMESIS}
     begun = []
     for now in range(0, 75 * SECOND, SECOND // 10):

@@ -22,10 +22,10 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.upgrade.feature import Upgrade
 from quorumquake.harness.upgrade.steps import BETWEEN_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
-from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import Topology
 from tests.harness.features.alone import alone
 from tests.nemesis.conftest import KEYS, PDS, SPLIT_KEYS, STORES, IdleCluster, Nemesis
+from tests.support.executors import executor_of
 from tests.support.properties import examples
 
 TOPOLOGY = Topology(PDS, STORES[:3], keys=8, boundaries=(2, 4, 6))
@@ -58,7 +58,7 @@ class Play:
         self.pd_leader = pd_leader
         self.state = RollingUpgrade(TOPOLOGY, Upgrades())
         plan = planned(LIMIT_S).upgrade
-        inner = ScheduleGenerator(Schedule(tuple(faults), LIMIT_S * SECOND), real=True)
+        inner = executor_of(Schedule(tuple(faults), LIMIT_S * SECOND))
         generator = UpgradeGenerator(inner, plan, self.state, lambda: self.pd_leader)
         self.spans: list[tuple[Op, int, int]] = []
         under_way: list[tuple[int, Op]] = []
@@ -148,7 +148,7 @@ def test_a_node_that_does_not_serve_stops_the_upgrade_but_not_the_faults():
 @pytest.mark.parametrize(("targets", "goes_on"), [(["kv1"], True), ([], False)])
 def test_the_main_phase_waits_for_a_long_step_but_not_for_attempts_that_fail(targets, goes_on):
     work = each_time(lambda ctx: Op(-1, ctx.time, 0, "invoke", "read"))
-    nemesis = SimpleNamespace(generator=lambda: ScheduleGenerator(Schedule((), 100 * SECOND), real=True))
+    nemesis = SimpleNamespace(executor=lambda: executor_of(Schedule((), 100 * SECOND)))
     feature = alone(Upgrade, spec_of(100), cluster=upgradable(Upgrades()), schedule=planned(LIMIT_S), nemesis=nemesis)
     feature.wrap_generator("paced load", work)
     main = feature.wrap_generator("main", sequence())

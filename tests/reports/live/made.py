@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from msgspec.structs import replace
 from playwright.sync_api import Locator, Page
 
-from quorumquake.harness.lab.desk import Desk
+from quorumquake.harness.lab.order_queue import OrderQueue
 from quorumquake.harness.live.server import _serving
 from quorumquake.harness.live.server_routes import Site
 from quorumquake.harness.records.live import Snapshot, View
@@ -29,7 +29,7 @@ MENU = Menu(
 )
 
 
-class MadeLab(Desk):
+class MadeLab(OrderQueue):
     """Stands for the board and the run: it shows ``shown``, and gives each order the next of ``answers``.
 
     Attributes:

@@ -1,4 +1,4 @@
-"""Takes the orders of a lab from its desk, answers each of them, and decides when the main phase ends."""
+"""Takes the orders of a lab from their queue, answers each of them, and decides when the main phase ends."""
 
 import asyncio
 import math
@@ -19,12 +19,12 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.feature import Run
 from quorumquake.harness.lab.costs import LabCosts
-from quorumquake.harness.lab.desk import Desk
-from quorumquake.harness.lab.experiment import Experiment, Step, sentence
+from quorumquake.harness.lab.experiment import Experiment, sentence
 from quorumquake.harness.lab.guards import Guards
+from quorumquake.harness.lab.order_queue import OrderQueue
 from quorumquake.harness.records import orders
 from quorumquake.harness.records.orders import Answer, LabEntry, LabOrder, Menu, Note, Rate
-from quorumquake.nemesis.client import ROW_THREADS
+from quorumquake.nemesis.client import ADDED_THREADS
 from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.nemesis.steps import REST_NS
 
@@ -34,7 +34,7 @@ _POLL_NS: Final = 50 * MILLISECOND
 _PATIENCE_NS: Final = 60 * SECOND  # for the repairs at the end; then the usual healing takes over
 
 
-class Clerk:
+class LabGenerator:
     """The generator of a lab's main phase.
 
     It takes orders only when it is asked for an operation, and gives each the next millisecond. So the interpreter
@@ -49,21 +49,20 @@ class Clerk:
     """
 
     def __init__(
-        self, run: Run, desk: Desk, guards: Guards, main: Generator, record: Callable[[LabEntry], None]
+        self, run: Run, queue: OrderQueue, guards: Guards, main: Generator, record: Callable[[LabEntry], None]
     ) -> None:
         assert run.nemesis is not None
         self._run = run
         self._nemesis = run.nemesis
-        self._desk = desk
+        self._queue = queue
         self._guards = guards
         self._record = record
         self._most_rate = run.features.spec.max_rate or 0.0
-        self.experiment = Experiment(run.nemesis, run.warn)
-        faults = self.experiment.generator
+        self.end = run.features.spec.time_limit_ns
+        self.experiment = Experiment(run.nemesis, self.end, run.warn)
+        faults = self.experiment.executor
         self._inner = any_of(main, Modified(faults, lambda ctx: faults.next(ctx) or PENDING))
         self.origin = self.now = 0
-        self.end = run.features.spec.time_limit_ns
-        self._last_stop = self.end - min(REST_NS, self.end // 4)
         self.must_end = self.has_begun = False
         self._ending_since: int | None = None
         self.entries = deque[LabEntry](maxlen=MOST_ENTRIES)
@@ -75,10 +74,10 @@ class Clerk:
         if not self.has_begun:
             self._begin(ctx.time)
         self.now = ctx.time - self.origin
-        for order, answer in self._desk.take():
+        for order, answer in self._queue.take():
             self._take(order, answer)
         if self.must_end:
-            self._wind_up()
+            self._finish()
         if self.now >= self.end:
             return None
         answer = self._inner.next(ctx)
@@ -88,7 +87,6 @@ class Clerk:
     def update(self, op: Op) -> None:
         """Pass an entry of the history on."""
         self._inner.update(op)
-        self.experiment.observe(op, op.time - self.origin)
 
     def close(self) -> None:
         """Refuse further orders, and answer all open ones."""
@@ -99,7 +97,7 @@ class Clerk:
         self.has_begun, self.origin = True, now
         self._record(Rate(now, self._run.rate.current or 0.0))
         states = list(STATES) if facilities_of(self._run.cluster).lookout else []
-        self._desk.menu = Menu(list(self._guards.forms.values()), self._most_rate, states)
+        self._queue.menu = Menu(list(self._guards.forms.values()), self._most_rate, states)
 
     @property
     def _soon(self) -> int:
@@ -139,13 +137,15 @@ class Clerk:
                 answer.set_result(Answer("done", "The lab heals all faults, and then checks the history."))
 
     def _inject(self, order: orders.Inject, answer: Future[Answer]) -> None:
-        guards, others = self._guards, self.experiment.under_way()
-        fault = replace(guards.read_fault(order.fault, self._soon, self._last_stop), id=self.experiment.next_id)
-        seen = guards.preview(fault, others)
-        if (lost := guards.lost_majorities(seen, others)) and not order.confirmed:
+        guards, experiment = self._guards, self.experiment
+        others = experiment.under_way()
+        fault = guards.read_fault(order.fault, self._soon, experiment.last_stop)
+        fault = replace(fault, id=len(experiment.outcomes) + 1)
+        preview = guards.preview(fault, others)
+        if (lost := guards.lost_majorities(preview, others)) and not order.confirmed:
             answer.set_result(Answer("confirm", f"This leaves {lost} without a majority. Go on?"))
             return
-        self.experiment.inject(Step(fault, seen, answer, has_end=fault.stop < self._last_stop))
+        experiment.inject(fault, preview, answer)
 
     def _set_rate(self, rate: float) -> Answer:
         if not 1 <= rate <= self._most_rate:
@@ -170,8 +170,8 @@ class Clerk:
         self.entries.append(entry)
 
     def _begin_wait(self, wait: Wait, answer: Future[Answer]) -> None:
-        if len(self._waits) >= ROW_THREADS:
-            raise UsageError(f"a lab has at most {ROW_THREADS} waits at a time")
+        if len(self._waits) >= ADDED_THREADS:
+            raise UsageError(f"a lab has at most {ADDED_THREADS} waits at a time")
         task = asyncio.create_task(self._wait(wait, answer))
         self._waits[task] = answer
         task.add_done_callback(self._waits.pop)
@@ -191,14 +191,14 @@ class Clerk:
             answer.set_result(sentence("done", f"Waited {evidence.measured[WAITED]}"))
 
     def _stop_taking(self) -> None:
-        self._desk.close()
+        self._queue.close()
         for task, answer in self._waits.items():
             if not answer.done():
                 answer.set_result(Answer("failed", "The lab has ended before the state came."))
             if not task.get_loop().is_closed():
                 task.cancel()
 
-    def _wind_up(self) -> None:
+    def _finish(self) -> None:
         """Heal all faults. When they are undone, let the load go on until the cluster has had time to recover."""
         experiment = self.experiment
         if self._ending_since is None:
@@ -206,7 +206,8 @@ class Clerk:
             self._stop_taking()
             experiment.heal(None, self._soon, Future())
             self._run.watcher.say("ending the lab")
-        is_calm = not experiment.steps and not self._run.features.get(LabCosts).has_open_group
+        is_calm = experiment.executor.is_done and not self._run.features.get(LabCosts).has_open_group
         if is_calm or self.now > self._ending_since + _PATIENCE_NS:
-            rested = 0 if experiment.calm_since is None else experiment.calm_since + REST_NS
+            ends = (outcome.ended_at for outcome in experiment.outcomes if outcome.ended_at is not None)
+            rested = max((end + REST_NS for end in ends), default=0)
             self.end = min(self.end, math.ceil(max(self.now + 2 * _POLL_NS, rested) / SECOND) * SECOND)

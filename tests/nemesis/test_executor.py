@@ -1,4 +1,4 @@
-"""The generator of a schedule: operations at their times, and retries."""
+"""The executor with the policy for drawn faults: operations at their times, and retries."""
 
 import math
 from collections import Counter
@@ -10,15 +10,13 @@ from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import FAIL, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.executor.drawn import MAX_ATTEMPTS
+from quorumquake.nemesis.executor.policy import MAX_ATTEMPTS_UNVERIFIED
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import PlannedFault, Schedule, draw_schedule
-from quorumquake.nemesis.schedule_generator import (
-    MAX_ATTEMPTS,
-    MAX_ATTEMPTS_UNVERIFIED,
-    ScheduleGenerator,
-)
 from quorumquake.nemesis.situation import Topology
 from tests.support import properties
+from tests.support.executors import executor_of
 
 TRANSFER = PlannedFault(1, "pd-transfer", 5 * SECOND, 0, {})
 PAUSE = PlannedFault(2, "pause", 6 * SECOND, 5 * SECOND, {"on": "one", "nodes": ["kv1"]})
@@ -29,11 +27,10 @@ def play(
     faults, fails, took=SECOND // 100, limit_s=math.inf, *, held=(), skips=False, **options
 ) -> list[tuple[int, str]]:
     """Run all operations, each of which takes ``took``; ``fails(time, f)`` decides whether it fails."""
-    generator = ScheduleGenerator(Schedule(tuple(faults), limit_s * SECOND), **options)
+    generator = executor_of(Schedule(tuple(faults), limit_s * SECOND), skips_held=skips, **{"real": False} | options)
     time, done = ORIGIN, []
-    generator.skips_held = skips
     while True:
-        generator.held = (time - ORIGIN) // SECOND in held
+        generator.hold(is_held=(time - ORIGIN) // SECOND in held)
         op = generator.next(Context(time, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))
         if op is None:
             return done
@@ -124,7 +121,7 @@ KILLS = [PlannedFault(n, "kill", 5 * n * SECOND, 4 * SECOND, {"on": "one", "node
 
 def kills_on_a_real_cluster(limit_s: int, recovers_after_s: float) -> list[tuple[int, str]]:
     """When the two kills begin and end, if both clients succeed only when a step was that long ago."""
-    generator = ScheduleGenerator(Schedule(tuple(KILLS), limit_s * SECOND), real=True)
+    generator = executor_of(Schedule(tuple(KILLS), limit_s * SECOND))
     free, processes = (0, 1, NEMESIS), {0: 0, 1: 1, NEMESIS: NEMESIS}
     done: list[tuple[int, str]] = []
     last = 0.0
@@ -175,8 +172,7 @@ def test_on_a_real_cluster_no_majority_stops_while_a_store_is_replaced(on, begin
 
 def test_a_drawn_fault_waits_for_a_busy_client_and_not_for_an_idle_one():
     def begins_in_time(*entries, awaits_clients=True):
-        generator = ScheduleGenerator(Schedule((PAUSE,), 60 * SECOND), real=True)
-        generator.awaits_clients = awaits_clients
+        generator = executor_of(Schedule((PAUSE,), 60 * SECOND), awaits_clients=awaits_clients)
         for time in (ORIGIN, ORIGIN + PAUSE.start):
             op = generator.next(Context(time, (0, NEMESIS), {0: 0, NEMESIS: NEMESIS}, Streams(1)))
             for second, entry_type in entries:
@@ -196,7 +192,7 @@ def test_a_drawn_fault_waits_for_a_busy_client_and_not_for_an_idle_one():
 )
 def test_an_aimed_fault_needs_half_the_clients_and_all_stores(beside, successes, begins):
     faults = (PlannedFault(1, beside, 0, 0, {}), PlannedFault(2, "deaf-leader", SECOND, 0, {}))
-    generator = ScheduleGenerator(Schedule(faults, 60 * SECOND), real=True)
+    generator = executor_of(Schedule(faults, 60 * SECOND))
     threads = {thread: thread for thread in (0, 1, 2, 3, NEMESIS)}
     assert generator.next(Context(0, tuple(threads), threads, Streams(1))).f == beside
     for process in range(4):
@@ -213,7 +209,7 @@ def test_aimed_faults_do_not_keep_a_disruptive_one_from_happening(aimed_ends_s, 
     At its last chance, the pause does not wait for an open one.
     """
     faults = (PlannedFault(3, "deaf-leader", 0, 0, {}), PlannedFault(4, "late-heir", SECOND, 0, {}), PAUSE)
-    generator = ScheduleGenerator(Schedule(faults, 60 * SECOND), real=True)
+    generator = executor_of(Schedule(faults, 60 * SECOND))
     begun = {}
     for now in range(0, 60 * SECOND, SECOND // 10):
         if now == aimed_ends_s * SECOND:

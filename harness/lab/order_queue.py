@@ -1,17 +1,17 @@
 """Passes orders from the threads of the server to the run of a lab, and their answers back."""
 
-import queue
 import threading
 from concurrent.futures import Future
 from contextvars import ContextVar
+from queue import SimpleQueue
 from typing import Final
 
 from quorumquake.harness.records.orders import Answer, LabOrder, Menu
 
-type Ticket = tuple[LabOrder, Future[Answer]]
+type OpenOrder = tuple[LabOrder, Future[Answer]]
 
 
-class Desk:
+class OrderQueue:
     """The orders that the run has not taken yet.
 
     Attributes:
@@ -20,7 +20,7 @@ class Desk:
 
     def __init__(self) -> None:
         self.menu: Menu | None = None
-        self._waiting = queue.SimpleQueue[Ticket]()
+        self._waiting = SimpleQueue[OpenOrder]()
         self._lock = threading.Lock()
         self._is_closed = False
 
@@ -40,7 +40,7 @@ class Desk:
                 answer.set_result(self._refusal())
         return answer
 
-    def take(self) -> list[Ticket]:
+    def take(self) -> list[OpenOrder]:
         """Return the orders that have arrived, the oldest first. The run must answer each."""
         return [self._waiting.get() for _ in range(self._waiting.qsize())]
 
@@ -55,5 +55,5 @@ class Desk:
         return Answer("refused", "The lab has ended." if self._is_closed else "The lab is still starting.")
 
 
-DESK: Final[ContextVar[Desk | None]] = ContextVar("DESK", default=None)
+ORDER_QUEUE: Final[ContextVar[OrderQueue | None]] = ContextVar("ORDER_QUEUE", default=None)
 """The command sets it around the run of a lab."""
