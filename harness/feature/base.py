@@ -74,12 +74,10 @@ class WatchesCluster:
     Attributes:
         watch: see ``Run.watch``.
         live_watch: a watch that is always fresh, for the live page; only read it. No step or drill notices its polls.
-        keys: the sorted keys whose regions both follow, once its ``during_run`` has begun.
     """
 
     watch: Watch | None = None
     live_watch: Watch | None = None
-    keys: Sequence[bytes] = ()
 
 
 @dataclass

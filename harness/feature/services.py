@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.feature.base import Features
+from quorumquake.harness.feature.base import Features, Run
 lazy from quorumquake.harness.records.live import Snapshot
 lazy from quorumquake.harness.records.series import Sample
 lazy from quorumquake.nemesis.schedule_builder import ElectionTimes
@@ -81,6 +81,12 @@ class AmendsSnapshots(ABC):
     @abstractmethod
     def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
         """Return the snapshot with this feature's changes."""
+
+
+def watched_keys(run: Run) -> Sequence[bytes]:
+    """Return the sorted keys whose regions the watch follows."""
+    chooser = run.features.find(ChoosesWatchedKeys)
+    return (chooser and chooser.watched_keys()) or sorted(set(run.workload.keys()))
 
 
 def collects_garbage(features: Features) -> bool:

@@ -16,7 +16,7 @@ from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Feature, WatchesCluster
 from quorumquake.harness.feature.rare_hooks import FollowsAnomalies
-from quorumquake.harness.feature.services import AmendsSnapshots, FollowsSamples
+from quorumquake.harness.feature.services import AmendsSnapshots, FollowsSamples, watched_keys
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.live.faults import RecentFaults
@@ -58,9 +58,9 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
         changes = partial(Borders(run.workload).read, run.folder)
         self._load = RecentLoad(layout if self.spec.system_name == "tikv" else None, changes)
         self._faults = RecentFaults(run.schedule)
-        self._watching = self.features.get(WatchesCluster)
+        self._watch = self.features.get(WatchesCluster).live_watch
         self._exit_watch = self.features.get(ExitWatch)
-        self._servers = RecentServers(run.cluster, self._watching.live_watch)
+        self._servers = RecentServers(run.cluster, self._watch)
         self._findings: list[Finding] = []
         self._more_findings = 0
         self._crashes: set[object] = set()  # those that are counted
@@ -73,7 +73,8 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        watch = self._watching.live_watch
+        watch = self._watch
+        self._keys = watched_keys(self.run)
         with watch.listening(partial(self._guarded, self._servers.on_change)) if watch else contextlib.nullcontext():
             yield
         self._guarded(self._write)  # it shows the healed faults while the cluster is released
@@ -162,7 +163,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
             faults=faults,
             marks=sorted([*self._servers.marks(now), *self._exit_marks(now)], key=lambda mark: mark.time),
             load=load,
-            regions=self._servers.regions(writes, self._split_keys, self._watching.keys),
+            regions=self._servers.regions(writes, self._split_keys, self._keys),
             more_regions=len(self._split_keys) + 1 - len(writes) if writes else 0,
             series=self._servers.series(now),
             findings=list(self._findings),

@@ -10,7 +10,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, Feature, Stage, StopMode, WatchesCluster
-from quorumquake.harness.feature.services import ChoosesWatchedKeys, FollowsSamples
+from quorumquake.harness.feature.services import FollowsSamples, watched_keys
 from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.series import SERIES, Sample
 from quorumquake.harness.watch.beginning import warnings_at_start
@@ -39,10 +39,9 @@ class Watching(Feature, WatchesCluster):
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
         run, choice = self.run, self.spec.cluster_choice
-        chooser = self.features.find(ChoosesWatchedKeys)
-        keys = self.keys = (chooser and chooser.watched_keys()) or sorted(set(run.workload.keys()))
         async with contextlib.AsyncExitStack() as stack:
             if self._watch and (open_lookout := facilities_of(run.cluster).lookout):
+                keys = watched_keys(run)
                 self._watch.open(open_lookout(keys), len(keys))
                 stack.push_async_callback(self._watch.lookout.close)
                 if self._live_watch and self._live_watch is not self._watch:

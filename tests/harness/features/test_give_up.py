@@ -9,6 +9,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import StopMode
 from quorumquake.harness.features import give_up
 from quorumquake.harness.run.plan import make_spec
+from tests.harness.features.alone import unjoined
 
 
 @pytest.fixture
@@ -20,7 +21,7 @@ def is_certain(monkeypatch):
 
 
 def after_main_phase(nemesis="kill", seconds_ago=0):
-    feature = give_up.GiveUp(make_spec("bank", deep=True, nemesis=nemesis), None)
+    feature = unjoined(give_up.GiveUp, make_spec("bank", deep=True, nemesis=nemesis))
     feature.run = mock.Mock(is_stopping=lambda _: False)
     assert feature.join()
     now = mock.Mock(time=feature.spec.time_limit_ns + seconds_ago * SECOND)
