@@ -240,5 +240,5 @@ def outlook(basis: str, need_at: Callable[[float], float], limit_s: float, room:
 def _rounded_down(seconds: float) -> str:
     """Return 90 % of ``seconds``, rounded down, as a time limit such as ``12m``. The rest is a safety margin."""
     seconds *= 0.9
-    unit, name = next((each for each in ((3600, "h"), (60, "m")) if seconds >= 5 * each[0]), (1, "s"))
+    unit, name = next((scale for scale in ((3600, "h"), (60, "m")) if seconds >= 5 * scale[0]), (1, "s"))
     return f"{int(seconds // unit)}{name}"

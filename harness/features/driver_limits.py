@@ -56,8 +56,8 @@ class DriverLimits(Feature):
 
     def notes(self) -> list[str]:
         traits = traits_of(make_workload(self.spec.workload, self.spec.workload_options, "check"))
-        mixed = [each for option, mode in self._modes(traits).items() if mode == MIXED for each in _MIXED[option]]
-        lacking = [f"`{each}`" for each in (*mixed, *traits.driver_wishes) if self._library.lacks(each)]
+        mixed = [ability for option, mode in self._modes(traits).items() if mode == MIXED for ability in _MIXED[option]]
+        lacking = [f"`{ability}`" for ability in (*mixed, *traits.driver_wishes) if self._library.lacks(ability)]
         return [f"left out, because the driver of {self._library.title} lacks it: {listed(lacking)}"] if lacking else []
 
     def join(self) -> bool:

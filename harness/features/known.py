@@ -48,7 +48,7 @@ class Known(Feature):
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        has_findings = results.anomalies() or any(each.found for each in results.advisories())
+        has_findings = results.anomalies() or any(advisory.found for advisory in results.advisories())
         if has_findings and (record := record_of(self.spec, case, results)).versions:
             results = results.with_recognitions(lambda anomaly: recognise_anomaly(anomaly, record, self._shipped))
         return accept(results, self.spec.accepted, self._shipped)
@@ -57,7 +57,9 @@ class Known(Feature):
 def known_sections(results: Results, folder: RunFolder) -> list[Section]:
     """Return the sections on the known bugs of the run and of its release."""
     sections: list[Section] = []
-    if labels := list(dict.fromkeys((each.name, each.recognised) for each in results.anomalies() if each.recognised)):
+    if labels := list(
+        dict.fromkeys((anomaly.name, anomaly.recognised) for anomaly in results.anomalies() if anomaly.recognised)
+    ):
         title, gist = "Known bugs", "these anomalies still count"
         sections.append(Section("shipped", title, gist, _LABELS, {"labels": labels}, "after anomalies", is_open=True))
     if known := [entry for entry in entries_of([results.known]) if entry.covers]:

@@ -69,12 +69,12 @@ class LibraryBlame(Feature):
                 elsewhere = _noted_elsewhere(case)
                 self._causes = Causes(case.history, noted, elsewhere, is_whole=case.is_whole, spoiled=spoiled)
             verdicts = shift_blame(verdicts, self._causes, case.context)
-        verdicts.sort(key=lambda each: not blames_cluster(each))  # reports begin with the first anomaly
+        verdicts.sort(key=lambda verdict: not blames_cluster(verdict))  # reports begin with the first anomaly
         return replace(
             results,
             valid=worst(["unknown", merge(verdicts)]),  # for intermediate results; the final ones are merged again
-            models=together(each.models for each in verdicts),
-            verdicts=[self._shortened(each) for each in verdicts],
+            models=together(verdict.models for verdict in verdicts),
+            verdicts=[self._shortened(verdict) for verdict in verdicts],
         )
 
     def _shortened(self, verdict: Verdict) -> Verdict:

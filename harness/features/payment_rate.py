@@ -36,7 +36,7 @@ class PaymentRate(Feature):
         spec = self.spec
         if spec.operations is not None or not spec.payments:
             return []
-        needed = _clients_needed(spec.workload_options, max([spec.payments, *(each.rate for each in spec.rates)]))
+        needed = _clients_needed(spec.workload_options, max([spec.payments, *(change.rate for change in spec.rates)]))
         notes = []
         if spec.concurrency < needed:
             notes.append(f"with fewer than {needed} clients, stuck payments can keep others from beginning")

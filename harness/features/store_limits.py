@@ -44,10 +44,12 @@ class StoreLimits(Feature):
     def _name_lacking(self, described: Mapping[str, Any]) -> Iterator[str]:
         """Yield sentences on the failpoints and settings that the run's faults may draw, and a store ignores."""
         versions = releases.versions_by_store(described).values()
-        points = [name for name in releases.FAILPOINTS_SINCE if any(releases.lacks(each, name) for each in versions)]
+        points = [
+            name for name in releases.FAILPOINTS_SINCE if any(releases.lacks(version, name) for version in versions)
+        ]
         if points and needs_setup(self.spec.nemesis, Setup.FAILPOINTS):
             yield f"these failpoints never fire, because this release lacks them: {', '.join(points)}"
-        keys = [key for key in VALUES if any(releases.cannot_change(each, key) for each in versions)]
+        keys = [key for key in VALUES if any(releases.cannot_change(version, key) for version in versions)]
         if keys and SettingChange.kind in (kind for name in self.spec.nemesis for kind in NEMESES[name].kinds):
             yield f"these settings never change, because this release lacks or ignores them: {', '.join(keys)}"
 

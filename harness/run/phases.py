@@ -94,7 +94,7 @@ def readback(workload: ReadsBack, share: float, judge: Callable[[], tuple[Result
 
     def make() -> Generator:
         results, history = judge()
-        anomalies = [each for verdict in results.verdicts if verdict.valid is False for each in verdict.anomalies]
+        anomalies = [anomaly for verdict in results.verdicts if verdict.valid is False for anomaly in verdict.anomalies]
         return workload.readback_generator(history, share, anomalies)
 
     return time_limit(deferred(make), READBACK_LIMIT_NS)

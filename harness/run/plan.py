@@ -201,7 +201,7 @@ def unused_modes(spec: RunSpec) -> str:
     modes = Modes.of(spec)
     asked: dict[str, int] = dict.fromkeys((*modes.commit, *modes.read_from), 1)
     possible = [
-        each for each in (*MIXED_COMMITS, *get_args(ReadFrom)) if not (spec.library and spec.library.lacks(each))
+        mode for mode in (*MIXED_COMMITS, *get_args(ReadFrom)) if not (spec.library and spec.library.lacks(mode))
     ]
     if not (unused := modes_missed(asked, possible)):
         return ""

@@ -156,7 +156,7 @@ def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
     left = open_entries(folder.journal)
     stays = spec.cluster_choice.kept or spec.is_guest
     if not stays:  # the checker of the servers judges a server that does not start again, and --known may accept that
-        down = {each.node for each in read_exits(folder.exits) or () if each.restarted is None}
+        down = {server_exit.node for server_exit in read_exits(folder.exits) or () if server_exit.restarted is None}
         left = [entry for entry in left if down.isdisjoint(stopped_by(entry))]
     if not left or current_cut_off().has_cut:  # the faults of a round that was cut off have ended with its cluster
         return None

@@ -103,7 +103,7 @@ class WorkerPool:
         options = {option.name: traits_of(workload).options[option.name] for option in class_.OPTIONS}
         job = Job(f"{class_.__module__}:{class_.__qualname__}", options, run_id, (), deadline_ns, client)
         spec = dataclasses.replace(wrappers[0].spec, faults=None, operations=None, accepted=()) if wrappers else None
-        names = names_of([type(each) for each in wrappers])
+        names = names_of([type(wrapper) for wrapper in wrappers])
         self._job = msgspec.structs.replace(
             job, guards_old_reads=guards_old_reads, wrappers=names, spec=spec, driver=driver
         )
