@@ -145,7 +145,7 @@ def test_a_drill_is_repeated_limited_reported_and_compared(tmp_path):
     assert json.loads((tmp_path / "runs/drill/latest/drill.json").read_text()) == result
     assert cases(tmp_path / "junit.xml")["drill: store-dies"] == ["failure"]
     summary = (tmp_path / "new/summary.md").read_text()
-    assert all(words in summary for words in ("Writes down", "| broken | missed by", "simulation", "Name: Monday"))
+    assert all(words in summary for words in ("Writes down", "is broken, missed by", "simulation", "Name: Monday"))
     assert (result["facts"]["name"], "--name" in result["settings"]) == ("Monday", False)
 
     moved = shutil.move(tmp_path / result["folder"], tmp_path / "moved")
