@@ -283,7 +283,7 @@ def test_the_report_is_a_runbook_and_only_new_accepts_the_early_sync(recorded):
     assert invoke(["check", folder, "--only-new"]) == ExitCode.VALID
     assert invoke(["report", folder]) == ExitCode.VALID
     page = Path(folder, "report.html").read_text()
-    steps = re.findall(r"<li><b>(.+?)</b> <small>.+?(documented|our step)", page)
+    steps = re.findall(r">\d+\. (.+?) <span.+?(documented|our step)", page)
     assert {("Repair its metadata", "documented"), ("End DR Auto-Sync", "our step")} <= set(steps)
     assert "pd-recover --from-old-member" in page
-    assert "<code>sync_recover</code> from -13, <code>sync</code> from -7." in page
+    assert "sync_recover from -13, sync from -7." in page
