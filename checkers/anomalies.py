@@ -56,24 +56,24 @@ _INFERRED: Final = "list-append, rw-register"
 _DATED: Final = "strict-serializability, snapshots"  # compare what was read with the timestamps of TiKV
 
 # The cycles of dependencies, with the row of ``checkers.models.GRID`` that forbids them.
-_CYCLES: Final = {
+_CYCLES: Final = frozendict({
     "G0": (0, "Dirty write", "Transactions overwrote each other's writes in a cycle."),
     "G1c": (1, "Cyclic information flow", "Transactions read each other's writes in a cycle."),
     "G-single": (2, "Read skew", "A transaction saw only a part of what another one wrote."),
     "G-nonadjacent": (2, "Long fork", "Two transactions saw the same writes in opposite orders."),
     "G2-item": (3, "Write skew", "Transactions read what the others then changed, and all of them committed."),
-}
-_WITH_ORDER: Final = {
+})
+_WITH_ORDER: Final = frozendict({
     "process": "The contradiction depends on the order in which one process ran two of them.",
     "realtime": "The contradiction depends on real time: one of them ended before another one began.",
-}
-_WITH_OWN_WORDS: Final = {
+})
+_WITH_OWN_WORDS: Final = frozendict({
     "G-single-process": (
         "Session read backwards",
         "A process missed a write that it had already seen or made itself.",
     ),
     "G-single-realtime": ("Stale read", "A transaction missed a write that was committed before it began."),
-}
+})
 
 
 def _cycles() -> dict[str, Description]:
@@ -87,7 +87,7 @@ def _cycles() -> dict[str, Description]:
     return found
 
 
-_OF_TRANSACTIONS: Final = {
+_OF_TRANSACTIONS: Final = frozendict({
     "lost-update": Description(_TXNS, "Lost update",
         "Several transactions replaced the same version of a record, so all of their updates but one are lost.",
         SNAPSHOT_ISOLATION),
@@ -136,8 +136,8 @@ _OF_TRANSACTIONS: Final = {
     "commit-before-start": Description(_DATED, "Commit before start",
         "A transaction committed at a timestamp that is not above the one at which it read.",
         STRONG_SNAPSHOT_ISOLATION),
-}  # fmt: skip
-_OF_ACCOUNTS: Final = {
+})  # fmt: skip
+_OF_ACCOUNTS: Final = frozendict({
     "wrong-total": Description("balance, totals, backups, escrow, money, old-snapshots", "Wrong total",
         "The balances in one read do not add up to the total: money appeared or vanished.", SNAPSHOT_ISOLATION),
     "negative-balance": Description("balance, totals, money", "Negative balance",
@@ -169,8 +169,8 @@ _OF_ACCOUNTS: Final = {
         "The client library reported that a commit had failed, but the transaction took effect."),
     "repeated-write": Description("client-errors", "Repeated write",
         "The client library sent a raw write again: it took effect twice, or a swap was reported as not swapped."),
-}  # fmt: skip
-_OF_REGISTERS: Final = {
+})  # fmt: skip
+_OF_REGISTERS: Final = frozendict({
     "own-write-missed": Description("registers", "Own write missed",
         "A process did not see its own write.", READ_YOUR_WRITES),
     "non-monotonic-read": Description("registers", "Session read backwards (non-monotonic-read)",
@@ -197,8 +197,8 @@ _OF_REGISTERS: Final = {
         "A final read returned an overwritten value.", EVENTUAL),
     "non-linearizable": Description("registers, linearizability, set", "Not linearizable",
         "No order of the operations on a record fits both their results and their times.", LINEARIZABLE),
-}  # fmt: skip
-_OF_COLLECTIONS: Final = {
+})  # fmt: skip
+_OF_COLLECTIONS: Final = frozendict({
     "lost": Description("set, queue", "Lost element",
         "An element that was acknowledged or already read has disappeared."),
     "duplicated": Description("set, queue, timestamps", "Duplicated element",
@@ -213,8 +213,8 @@ _OF_COLLECTIONS: Final = {
         "A process acquired a lock that another process, or it itself, held.", LINEARIZABLE),
     "released-while-free": Description("lock", "Released while free",
         "A process released a lock that no process held.", LINEARIZABLE),
-}  # fmt: skip
-_OF_PAYMENTS: Final = {
+})  # fmt: skip
+_OF_PAYMENTS: Final = frozendict({
     "overdrawn": Description("balances", "Overdrawn account",
         "An account was below zero, although every withdrawal checks the balance."),
     "wrong-balance": Description("audit, balances, disaster, money, old-snapshots", "Wrong balance",
@@ -249,8 +249,8 @@ _OF_PAYMENTS: Final = {
         "The records of the log are not in the order of the orders."),
     "log-differs": Description("audit-log", "Log and balances differ", "A balance is not what the log says."),
     "single-entry": Description("audit-log", "Single entry", "A record of the log has only one side of a payment."),
-}  # fmt: skip
-_OF_DATA: Final = {
+})  # fmt: skip
+_OF_DATA: Final = frozendict({
     "lost-key": Description("audit-log, backups, balances, escrow, old-snapshots, payments, scans, stock",
         "Lost key", "A key was absent, although it was committed and never deleted."),
     "returned-key": Description("scans", "Deleted key returned",
@@ -293,8 +293,8 @@ _OF_DATA: Final = {
         "A key has another value on a replica than the acknowledged changes leave."),
     "replicas-differ": Description("replicas", "Replicas differ",
         "A key has another value on another replica, at the same timestamp."),
-}  # fmt: skip
-_OF_FEED: Final = {
+})  # fmt: skip
+_OF_FEED: Final = frozendict({
     "feed-missing-write": Description("change-feed", "Write missing from the feed",
         "The resolved timestamp of the change feed passed a committed write that the feed had not sent."),
     "feed-phantom-write": Description("change-feed", "Uncommitted write in the feed",
@@ -307,8 +307,8 @@ _OF_FEED: Final = {
         "A copy that applied the change feed differs from what a read returned at the same timestamp."),
     "feed-wrong-total": Description("change-feed", "Wrong total in the copy",
         "A copy that applied the change feed up to a resolved timestamp has too much or too little money."),
-}  # fmt: skip
-_OF_BACKUPS: Final = {
+})  # fmt: skip
+_OF_BACKUPS: Final = frozendict({
     "log-backup-missing-write": Description("tikv-backups", "Write missing from the log backup",
         "A store announced a checkpoint, and the files of the log backup lacked an earlier commit."),
     "log-backup-phantom-write": Description("tikv-backups", "Uncommitted write in the log backup",
@@ -328,8 +328,8 @@ _OF_BACKUPS: Final = {
     "stalled-checkpoint": Description("tikv-backups", "Stalled log backup",
         "After the faults, the checkpoint did not advance within its bound, although nothing held it back.",
         timed=True),
-}  # fmt: skip
-_OF_PROGRAMS: Final = {
+})  # fmt: skip
+_OF_PROGRAMS: Final = frozendict({
     "uncommitted-read": Description("fuzz, weak-reads", "Read of an uncommitted value",
         "A call returned a value that no transaction had committed."),
     "wrong-snapshot": Description("fuzz", "Wrong snapshot",
@@ -376,8 +376,8 @@ _OF_PROGRAMS: Final = {
     "change": Description("fuzz", "Change between two builds",
         "Two builds repeatedly gave different answers to the same requests, and both kept the promises.",
         fails_with="changes"),
-}  # fmt: skip
-_OF_DRIVERS: Final = {
+})  # fmt: skip
+_OF_DRIVERS: Final = frozendict({
     "driver-failure": Description("client-library", "Driver failed",
         "The driver of the client library crashed, hung or broke the driver protocol."),
     "unresolved-lock": Description("client-library", "Expired lock not resolved",
@@ -390,8 +390,8 @@ _OF_DRIVERS: Final = {
         "The client library sent a request that can break the atomicity or the isolation of a transaction."),
     "client-damage": Description("client-library", "Damage by the library",
         "A checker found an anomaly that a proven mistake of the client library can explain."),
-}  # fmt: skip
-_OF_CLUSTER: Final = {
+})  # fmt: skip
+_OF_CLUSTER: Final = frozendict({
     "server-crash": Description("servers", "Server crashed",
         "A server crashed, although it must survive all faults of this run."),
     "unreadable-data": Description("servers", "Server cannot start from its data",
@@ -430,9 +430,9 @@ _OF_CLUSTER: Final = {
         timed=True),
     "misplaced-replica": Description("placement", "Misplaced replica",
         "A replica was in a zone that the placement rules forbid."),
-}  # fmt: skip
+})  # fmt: skip
 
-_OF_STALLS: Final = {
+_OF_STALLS: Final = frozendict({
     "stalled-region": Description("progress, takeover", "Stalled region",
         "A region did not serve within the bound, although its majority was healthy and connected.", timed=True),
     "stalled-key": Description("progress", "Stalled key",
@@ -461,9 +461,9 @@ _OF_STALLS: Final = {
         "Two replicas had applied the same Raft log, but had different records above the safe point."),
     "serving-removed-replica": Description("storm", "Removed replica that serves",
         "A replica served a read at a new timestamp after it was removed, or after its region was merged away."),
-}  # fmt: skip
+})  # fmt: skip
 
-GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
+GROUPS: Final[Mapping[str, Mapping[str, Description]]] = frozendict({
     "Transactions": _OF_TRANSACTIONS,
     "Accounts": _OF_ACCOUNTS,
     "Registers": _OF_REGISTERS,
@@ -476,13 +476,13 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Programs of fuzz": _OF_PROGRAMS,
     "Libraries behind a driver": _OF_DRIVERS,
     "The cluster": _OF_CLUSTER,
-}
-ANOMALIES: Final[Mapping[str, Description]] = {
+})
+ANOMALIES: Final[Mapping[str, Description]] = frozendict({
     name: entry for table in GROUPS.values() for name, entry in table.items()
-}
+})
 
 # Reports list anomalies in the order of the table, those that rule out a model first.
-_RANK: Final = {name: rank for rank, (name, entry) in enumerate(ANOMALIES.items()) if entry.breaks}
+_RANK: Final = frozendict({name: rank for rank, (name, entry) in enumerate(ANOMALIES.items()) if entry.breaks})
 
 
 def anomaly_names() -> list[str]:

@@ -28,7 +28,7 @@ FALSE_FAILURE: Final = "false-failure"  # that of the other one
 REPEATED_WRITE: Final = "repeated-write"  # in its place with RawKV, see ``checkers.register.raw``
 
 
-VERDICTS: Final[dict[str, Validity]] = {"unknown": "unknown", "fail": False, "ignore": True}
+VERDICTS: Final[frozendict[str, Validity]] = frozendict({"unknown": "unknown", "fail": False, "ignore": True})
 Writer = str | int  # the name of a transaction in what it writes; in the bank the id of the transfer
 STUCK_NS: Final = 45 * SECOND  # an operation ends after 20 s, and its locks expire 20 s later
 _NAMED: Final = 3

@@ -236,10 +236,10 @@ TIMESTAMPS: Final = Kind(
     lambda: [_checker("collections.timestamps:TimestampChecker")()],
 )
 
-KINDS: Final[Mapping[str, Kind]] = {
+KINDS: Final[Mapping[str, Kind]] = frozendict({
     kind.name: kind
     for kind in (LIST_APPEND, RW_REGISTER, BANK, BANK_TOTALS, REGISTER, KV, SET, COUNTER, QUEUE, TIMESTAMPS, LOCK)
-}
+})
 
 
 def kind_of(name: str) -> Kind:

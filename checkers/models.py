@@ -53,11 +53,11 @@ VISIBILITY: Final[tuple[tuple[str | None, ...], ...]] = (
 )
 VISIBLE: Final = tuple(model for row in VISIBILITY for model in row if model)
 # All levels of transactions by their name, from weak to strong; None where a level has no model for an order.
-TABLE: Final[Mapping[str, tuple[str | None, ...]]] = {
+TABLE: Final[Mapping[str, tuple[str | None, ...]]] = frozendict({
     **dict(zip(LEVELS[:2], GRID[:2], strict=True)),
     **dict(zip((READ_ATOMIC, TRANSACTIONAL_CAUSAL), VISIBILITY, strict=True)),
     **dict(zip(LEVELS[2:], GRID[2:], strict=True)),
-}
+})
 TRANSACTIONAL: Final = tuple(model for row in TABLE.values() for model in row if model)
 OF_REGISTERS: Final = (
     EVENTUAL,
@@ -87,7 +87,7 @@ def _of_table() -> dict[str, tuple[str, ...]]:
 
 
 # For each model the next stronger ones.
-_STRONGER: Final[Mapping[str, tuple[str, ...]]] = _of_table() | {
+_STRONGER: Final[Mapping[str, tuple[str, ...]]] = frozendict(_of_table()) | {
     **dict.fromkeys((MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES, WRITES_FOLLOW_READS), (CAUSAL,)),
     CAUSAL: (SEQUENTIAL,),
     SEQUENTIAL: (LINEARIZABLE,),
@@ -113,9 +113,9 @@ ALL_MODELS: Final = tuple(_STRONGER)
 
 
 # Names that others use in several ways, and ours for what they mean.
-AMBIGUOUS: Final[Mapping[str, str]] = {
+AMBIGUOUS: Final[Mapping[str, str]] = frozendict({
     "repeatable-read": f"PostgreSQL and TiDB mean {SNAPSHOT_ISOLATION} by it, Adya and Elle {SERIALIZABLE}",
-}
+})
 
 
 def is_model(name: str) -> bool:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.core.verdict import Validity, Verdict
 
-_WORDS: Final[dict[Validity, str]] = {True: "valid", False: "invalid", "unknown": "undecided"}
+_WORDS: Final[frozendict[Validity, str]] = frozendict({True: "valid", False: "invalid", "unknown": "undecided"})
 _NAMED: Final = 2  # anomalies in a sentence
 
 

@@ -15,7 +15,9 @@ from quorumquake.harness.core.interfaces import CheckContext, Checker, HistoryLi
 from quorumquake.harness.core.verdict import Validity, Verdict
 
 # Each model of real time with the one that has the order of each process instead.
-_WITHOUT_TIME: Final = {row[-1]: row[-2] for row in TABLE.values() if row[-1] and row[-2]} | {LINEARIZABLE: SEQUENTIAL}
+_WITHOUT_TIME: Final = frozendict({row[-1]: row[-2] for row in TABLE.values() if row[-1] and row[-2]}) | {
+    LINEARIZABLE: SEQUENTIAL
+}
 # Eventual consistency is about the reads that began after the last write had ended.
 _TIMED: Final = frozenset((*_WITHOUT_TIME, EVENTUAL))
 # Anomalies that rule out no model, and do not depend on the order of operations.

@@ -14,10 +14,10 @@ from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.records.results import Results
 lazy from quorumquake.cluster.connections.proxy import Proxy
 
-OTHER_SYSTEMS: Final = {
+OTHER_SYSTEMS: Final = frozendict({
     "service": "quorumquake.harness.other_systems.service:HttpService",
     "sql": "quorumquake.harness.other_systems.sql:SqlDatabase",
-}
+})
 
 
 def system_of(options: RunOptions) -> SystemUnderTest:

@@ -109,13 +109,11 @@ class ActiveFaults:
 
         A step of a monotonic clock whose removal was verified is left alone: undoing it twice would be another step.
         """
-        return await _all_evidence(
-            [
-                (effect.label, self._remove_again(effect))
-                for effect in reversed(effects)
-                if not isinstance(effect, Stepped) or effect.resource in self._unverified
-            ]
-        )
+        return await _all_evidence([
+            (effect.label, self._remove_again(effect))
+            for effect in reversed(effects)
+            if not isinstance(effect, Stepped) or effect.resource in self._unverified
+        ])
 
     async def _remove_again(self, effect: Effect) -> Evidence:
         async with self._lock(effect.lock_name):

@@ -43,11 +43,11 @@ SHAPES = (
     ("bridge", 1),  # one server reaches both halves
 )
 # The targets of the shapes that cut off one node.
-SINGLE_NODE: dict[str, WeightedAims] = {
+SINGLE_NODE: frozendict[str, WeightedAims] = frozendict({
     "alone": (("one", 1), ("pd-leader", 2), ("region-leader", 7)),
     "from-stores": (("region-leader", 1),),
     "one-way": (("one", 1), ("region-leader", 1)),
-}
+})
 
 
 class Partition(LastingFault):
@@ -135,11 +135,11 @@ class Partition(LastingFault):
 LOSSES_PPM = (1_000, 5_000, 10_000, 20_000, 50_000)
 DELAYS_MS = (5, 10, 20, 50, 100, 200)
 # Further aspects, each with its name in the plan and the values to draw from.
-OTHER_ASPECTS = {
+OTHER_ASPECTS = frozendict({
     "duplicate": ("duplicate_ppm", (10_000, 50_000, 200_000)),
     "reorder": ("reorder_ppm", (50_000, 250_000, 500_000)),
     "rate": ("kbit", (256, 1_000, 4_000, 16_000)),
-}
+})
 PPM = whole_number(0, 1_000_000)
 LONGEST_DELAY_MS: Final = 10_000  # the measurement waits for it several times
 

@@ -22,7 +22,7 @@ from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, To
 from quorumquake.nemesis.targets import FaultParams, draw_targets, draw_weighted
 
 _SMALLEST_GROUP: Final = 3  # in which one server is a minority
-_WEIGHTS: Final = {TIKV: 2, PD: 1}
+_WEIGHTS: Final = frozendict({TIKV: 2, PD: 1})
 _LEADER_CHANCE: Final = (5, 6)
 
 

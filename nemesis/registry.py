@@ -26,11 +26,11 @@ from quorumquake.nemesis.situation import Topology
 ALL: Final = "all"
 DEEP: Final = "deep"
 # The names that stand for many nemeses, each with its line in ``quorumquake list faults``.
-SETS: Final = {
+SETS: Final = frozendict({
     ALL: "the usual faults that the cluster has; all,NAME adds one, and all,-NAME takes one away",
     DEEP: "the faults that --deep plans: all, and in Docker also "
     + ", ".join(row.name for row in TABLE if row.in_deep),
-}
+})
 CONNECTION_CUT: Final = "connection-cut"
 FAILPOINTS: Final = "failpoints"
 RAFT: Final = "raft"
@@ -91,7 +91,9 @@ def _fault_of(row: KindRow) -> Fault:
     raise LookupError(f"{module.__name__} has no fault with the kind {row.name!r}: correct its row in the table")
 
 
-_BUILT_IN: Final = {row.name: Nemesis(row.name, row.summary, tuple(map(_fault_of, row.kinds))) for row in TABLE}
+_BUILT_IN: Final = frozendict({
+    row.name: Nemesis(row.name, row.summary, tuple(map(_fault_of, row.kinds))) for row in TABLE
+})
 NEMESES: Final[Mapping[str, Nemesis]] = _WithOwn(lambda name: Nemesis(name, "", (Own(name),)), _BUILT_IN)
 FAULTS: Final[Mapping[str, Fault]] = _WithOwn(Own, {f.kind: f for nemesis in NEMESES.values() for f in nemesis.faults})
 
@@ -108,7 +110,7 @@ class Selection(msgspec.Struct, frozen=True):
 
     kinds: tuple[str, ...]
     aspects: tuple[str, ...] = ()
-    skipped: Mapping[str, str] = {}
+    skipped: Mapping[str, str] = frozendict()
 
     def describe_skipped(self) -> str:
         """``skipped`` in one line, grouped by reason; empty if nothing was skipped."""

@@ -39,7 +39,7 @@ PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most f
 ELECTION_NS: Final = 10 * SECOND
 QUICK_ELECTION_NS: Final = 6 * SECOND
 OUTAGE_NS: Final = 5 * SECOND  # what a disruptive fault takes besides that, unless it is slow
-SLOW_NS: Final = {row.name: row.outage_s * SECOND for row in TABLE if row.outage_s}
+SLOW_NS: Final = frozendict({row.name: row.outage_s * SECOND for row in TABLE if row.outage_s})
 KIND_NS: Final = 2 * SECOND  # the least time from the start of one kind to that of the next
 CALM_END_NS: Final = 15 * SECOND
 # The faults that every run of ``all`` in Docker begins with. The skew finds all processes running, and disrupts none.

@@ -18,7 +18,7 @@ from quorumquake.nemesis.targets import FaultParams
 _BOTH: Final = (False, True)
 # A value may keep a store from serving, but never weakens a promise: nothing concerns syncing, leases or elections.
 # Scenarios name these values, so do not remove one.
-VALUES: Final[Mapping[str, tuple[SettingValue, ...]]] = {
+VALUES: Final[Mapping[str, tuple[SettingValue, ...]]] = frozendict({
     # Pools of threads.
     "raftstore.store-pool-size": (1, 3),
     "raftstore.apply-pool-size": (1, 3),
@@ -72,7 +72,7 @@ VALUES: Final[Mapping[str, tuple[SettingValue, ...]]] = {
     "gc.enable-compaction-filter": _BOTH,
     "rocksdb.writecf.disable-auto-compactions": (True,),
     "rocksdb.lockcf.write-buffer-size": ("64KiB",),
-}
+})
 _AT_ONCE: Final = 12  # so the five changes of a round try most settings
 
 
@@ -80,7 +80,7 @@ def _word(key: str, value: SettingValue) -> str:
     return f"{key}={str(value).lower() if isinstance(value, bool) else value}"
 
 
-_BY_WORD: Final = {_word(key, value): (key, value) for key, values in VALUES.items() for value in values}
+_BY_WORD: Final = frozendict({_word(key, value): (key, value) for key, values in VALUES.items() for value in values})
 
 
 class Reconfigured(NodeEffect, frozen=True):

@@ -35,8 +35,8 @@ from quorumquake.nemesis.targets import AT_REGION, FaultParams, describe_side, e
 OTHERS: Final = "all other servers"
 TO_OTHERS: Final = "others"  # the value of ``to`` for them
 SIDE_KEYS: Final = ("to", "direction")
-ARROWS: Final = {"both": "<->", "out": "->", "in": "<-"}
-_REVERSE: Final = {"both": "both", "out": "in", "in": "out"}
+ARROWS: Final = frozendict({"both": "<->", "out": "->", "in": "<-"})
+_REVERSE: Final = frozendict({"both": "both", "out": "in", "in": "out"})
 
 
 def has_sides(given: Mapping[str, Any]) -> bool:

@@ -46,9 +46,9 @@ class Topology(msgspec.Struct, frozen=True):
     boundaries: tuple[int, ...] = ()
     aspects: tuple[str, ...] = BASIC_ASPECTS
     others: tuple[Node, ...] = ()
-    zones: Mapping[str, tuple[str, ...]] = {}
-    places: Mapping[str, tuple[str, ...]] = {}
-    steps: Mapping[str, Sequence[str]] = {}
+    zones: Mapping[str, tuple[str, ...]] = frozendict()
+    places: Mapping[str, tuple[str, ...]] = frozendict()
+    steps: Mapping[str, Sequence[str]] = frozendict()
     replicas: int = USUAL_REPLICAS
     tick_ms: int = QUICK_TICK_MS
     timers: Timers = Timers()
@@ -157,9 +157,9 @@ class Situation(msgspec.Struct):
     topology: Topology
     keys: Sequence[bytes]
     restart: Restart = _no_restart
-    down: Mapping[str, str] = {}
+    down: Mapping[str, str] = frozendict()
     isolated: Sequence[str] = ()
-    steps: Mapping[str, Sequence[str]] = {}
+    steps: Mapping[str, Sequence[str]] = frozendict()
     takes_substitutes: bool = True
     forbidden: Sequence[str] = ()
     boundaries: set[int] = set()

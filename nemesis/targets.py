@@ -19,22 +19,22 @@ FaultParams = dict[str, Any]  # what a fault has drawn, or what a scenario says 
 Aim = Literal["one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated"]
 WeightedAims = tuple[tuple[Aim, int], ...]  # each with its weight
 # The aims that need nodes with a certain role, and choose among these.
-ROLE_OF: Final = {
+ROLE_OF: Final = frozendict({
     **dict.fromkeys(("pds", "pd-leader", "pd-follower"), PD),
     **dict.fromkeys(("stores", "region-leader", "isolated", "most-leaders"), TIKV),
-}
+})
 AT_REGION: Final = ("region-leader", "isolated")
 AT_ONE_NODE: Final = ("one", "pd-leader", *AT_REGION)
 CHOSEN: Final = ("most-leaders", "pd-follower")  # only scenarios name these; each chooses one of several nodes
 PICKS: Final = ("pd-leader", *AT_REGION, *CHOSEN)  # the entries that pick one node at the moment of injection
-ENTRY_WORDS: Final = {
+ENTRY_WORDS: Final = frozendict({
     "pd-leader": "the PD leader",
     "pd-follower": "a follower of PD",
     "most-leaders": "the store with most leaders",
     "region-leader": "the leader of key {key}'s region",
     "isolated": "the cut-off store, or the leader of key {key}'s region",
     CLIENTS: "the clients",
-}
+})
 
 
 def why_no_target(on: str, topology: Topology) -> str:

@@ -15,14 +15,14 @@ from quorumquake.nemesis.store_fault import StoreFault, require_single_hold
 from quorumquake.nemesis.targets import FaultParams
 
 # How the names of the threads begin. Each request passes some of the first group.
-_OF_REQUESTS: Final = {
+_OF_REQUESTS: Final = frozendict({
     "grpc": "grpc-server",
     "scheduler": "sched",
     "reads": "unified-read",
     "raft": "raftstore|rs-",
     "apply": "apply",
-}
-_OTHERS: Final = {
+})
+_OTHERS: Final = frozendict({
     "log-writer": "store-writer",
     "snapshots": "region-worker|snap-",
     "resolved-ts": "resolved-ts|advanced-ts|rts-scan|check-leader",
@@ -31,7 +31,7 @@ _OTHERS: Final = {
     "lock-waits": "waiter-manager|deadlock",
     "gc": "gc-",
     "rocksdb": "rocksdb",
-}
+})
 POOLS: Final = _OF_REQUESTS | _OTHERS
 # Most of a store's checks exist because it applies entries later than it commits them.
 _DRAWN: Final = ((*_OF_REQUESTS, "apply", "apply"), tuple(_OTHERS))

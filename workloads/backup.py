@@ -36,9 +36,9 @@ class Backup(Transfers):
     claim = "strict-serializable"
     driver_needs = ("scan",)
     needs = (TIMESTAMPS,)
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "page-by-page": "The application reads each page of a backup at a timestamp of its own."
-    }
+    })
     OPTIONS = (
         WorkloadOption("accounts", 64, "how many accounts there are", minimum=2),
         read_share(10),

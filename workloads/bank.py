@@ -39,7 +39,7 @@ from quorumquake.workloads.parts.temporary_accounts import TemporaryAccounts
 TEMPORARY: Final = 8  # accounts that are opened and closed during a run
 VIAS: Final = ("batch_get", "scan", "snapshot", "old-snapshot")  # how all accounts are read
 # The ways to read for each value of the option ``scans``.
-VIAS_BY_SCANS: Final = {"forward": VIAS, "both": (*VIAS, "reverse-scan"), "reverse": ("reverse-scan",)}
+VIAS_BY_SCANS: Final = frozendict({"forward": VIAS, "both": (*VIAS, "reverse-scan"), "reverse": ("reverse-scan",)})
 FINAL_VIAS: Final = ("batch_get", "scan", "snapshot")
 FINAL_ATTEMPTS: Final = 30
 STRAGGLER_NS: Final = 20 * SECOND  # after the first successful final read, in which other threads may try again

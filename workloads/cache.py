@@ -30,9 +30,9 @@ class Cache(TxnWorkload):
     name = "cache"
     claim = "strict-serializable"
     usual_locks = "pessimistic"
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "cache-under-lock": "The application takes the stock from its cache although it holds the lock."
-    }
+    })
     OPTIONS = (WorkloadOption("items", 4, "how many items there are", minimum=1), read_share(5))
 
     def initial(self) -> dict[int, Stock]:

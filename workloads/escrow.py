@@ -44,9 +44,9 @@ class Escrow(TxnWorkload):
     name = "escrow"
     claim = "strict-serializable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "confirm-blindly": "The coordinator confirms its payment without checking that it is still frozen."
-    }
+    })
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         WorkloadOption("interrupted", 6, "coordinators that crash or pause between the phases, in percent"),

@@ -31,10 +31,10 @@ class Idempotent(TxnWorkload):
     name = "idempotent"
     claim = "strict-serializable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "check-then-pay": "The application looks for an earlier payment in one transaction and pays in the next.",
         "trust-the-lock": "The same, under a lock that can expire in between.",
-    }
+    })
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=1),
         WorkloadOption("lock", "none", "whether a sender locks the order first", ("none", "ttl")),

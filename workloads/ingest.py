@@ -19,7 +19,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
 
-WAYS: Final = {"single": "one by one", "batch": "in batches", "concurrent": "in concurrent batches"}
+WAYS: Final = frozendict({"single": "one by one", "batch": "in batches", "concurrent": "in concurrent batches"})
 BATCHES: Final = 4  # written at once by `concurrent`
 PATIENCE_S: Final = 1.0  # until a client writes a batch again
 
@@ -34,9 +34,9 @@ class Ingest(TxnWorkload):
     name = "ingest"
     claim = "linearizable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "new-keys": "The application gives rows new keys when it writes them again after an unknown outcome."
-    }
+    })
     OPTIONS = (
         WorkloadOption("rows", 8, "rows that one operation writes", minimum=BATCHES),
         read_share(1),  # each read returns all rows

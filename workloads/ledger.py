@@ -27,9 +27,9 @@ class Ledger(TxnWorkload):
     name = "ledger"
     claim = "strict-serializable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "log-after-commit": "The application writes the log in a second transaction, after the balances."
-    }
+    })
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         read_share(2),  # each read returns the whole log

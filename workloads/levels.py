@@ -19,7 +19,7 @@ FOLLOWER: Final = "follower-read"
 OLD: Final = "old-snapshot-read"
 COPY: Final = "copy-read"
 REFRESH: Final = "refresh"  # of a register in the local copy
-CLAIMS: Final = {LEADER: LINEARIZABLE, FOLLOWER: LINEARIZABLE, OLD: None, COPY: CAUSAL}
+CLAIMS: Final = frozendict({LEADER: LINEARIZABLE, FOLLOWER: LINEARIZABLE, OLD: None, COPY: CAUSAL})
 _READ_MIX: Final = by_weight({LEADER: 1, FOLLOWER: 1, OLD: 1, COPY: 3, REFRESH: 1})  # several reads for each refresh
 
 
@@ -86,9 +86,9 @@ class Levels(TxnWorkload):
     claim = "linearizable"
     needs = (READ_REPLICAS,)
     own_modes = ("follower", "stale")
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "effect-before-cause": "The application refreshes its copy of a register without those that it depends on."
-    }
+    })
     OPTIONS = (KEYS, read_share(70))
 
     def client(self, store: Store) -> TxnClient:

@@ -30,7 +30,7 @@ from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import TxnClient
 
 LOCATE: Final = "locate"
-ORDERS: Final = {"remove-rules": remove_rules, "move-by-hand": move_to_other_zone}  # to PD
+ORDERS: Final = frozendict({"remove-rules": remove_rules, "move-by-hand": move_to_other_zone})  # to PD
 SPREAD_S: Final = 60.0  # for PD to satisfy the rules before the run
 MOVE_CHANCE: Final = (1, 100)  # that a write makes the planted mistake; one move is enough to show it
 
@@ -41,7 +41,9 @@ class Placement(SingleKeys):
     name = "placement"
     claim = "strict-serializable"
     needs = (PLACE_REPLICAS,)
-    MISTAKES: ClassVar[Mapping[str, str]] = {"move-by-hand": "An operator moves replicas by hand, into any zone."}
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+        "move-by-hand": "An operator moves replicas by hand, into any zone."
+    })
     OPTIONS = (KEYS, read_share(20))
 
     async def setup(self, store: Store) -> None:

@@ -39,9 +39,9 @@ class Recovery(SingleKeys):
     name = "recovery"
     claim = "strict-serializable"
     needs = ("kill",)
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "endless-backoff": "The application doubles its pause after every error, and never shortens it again."
-    }
+    })
     OPTIONS = (
         KEYS,
         read_share(),
@@ -142,11 +142,11 @@ class UntilFull(Wrapper):
         super().update(op)
 
 
-_REACHED: Final = {
+_REACHED: Final = frozendict({
     "success": "the first operation succeeded",
     "throughput": "the throughput was as before",
     "replicas": "all replicas were there",
-}
+})
 
 
 def describe_recovery(history: History, *, with_unverified: bool = False) -> str:

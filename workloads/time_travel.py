@@ -45,9 +45,9 @@ class TimeTravel(Transfers):
     claim = "strict-serializable"
     needs = (COLLECT_GARBAGE,)
     reach_ms = KEPT_MS
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "own-clock": "The application reads at the time of its own clock, which is 50 ms ahead of PD."
-    }
+    })
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         read_share(40),

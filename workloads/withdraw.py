@@ -25,9 +25,9 @@ class Withdraw(TxnWorkload):
 
     name = "withdraw"
     claim = "strict-serializable"
-    MISTAKES: ClassVar[Mapping[str, str]] = {
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
         "check-then-deduct": "The application checks the balance in one transaction and deducts in the next."
-    }
+    })
     OPTIONS = (
         WorkloadOption("accounts", 3, "how many accounts there are", minimum=1),
         read_share(10),

@@ -19,7 +19,7 @@ from quorumquake.harness.records.drill.entries import Strain
 from quorumquake.harness.records.drill.table import Second, Service
 
 _HARNESS_LIMIT: Final = "The harness was a limit"
-_SAMPLES: Final = {0.5: 10, 0.99: 100}  # the least number of samples for each quantile
+_SAMPLES: Final = frozendict({0.5: 10, 0.99: 100})  # the least number of samples for each quantile
 _NOTABLE_SHARE: Final = 0.01  # of the payments; more than this would change p99
 _LATE_NS: Final = 100 * MILLISECOND
 _LEAST_IDLE: Final = 0.1

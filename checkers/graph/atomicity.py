@@ -28,19 +28,19 @@ from quorumquake.harness.core.verdict import Edge, Validity
 
 _TRIED: Final = 20  # missed writes, of which the one with the shortest explanation is shown
 _FEWEST: Final = 2  # transactions of the shortest explanation
-_WHAT: Final = {  # a transaction did, by the label of the only edge from the missed write to it
+_WHAT: Final = frozendict({  # a transaction did, by the label of the only edge from the missed write to it
     WR: "saw a part of what another one wrote, but missed the rest",
     "process": "missed an earlier write of its process",
     "realtime": "missed a write that was committed before it began",
-}
+})
 _MISSED_CAUSE: Final = "saw a write, but missed one on which that depends"
-_NAMES: Final = {  # of the anomalies that break each model
+_NAMES: Final = frozendict({  # of the anomalies that break each model
     READ_ATOMIC: "fractured-read",
     SESSION_READ_ATOMIC: "fractured-read-process",
     STRONG_READ_ATOMIC: "fractured-read-realtime",
     TRANSACTIONAL_CAUSAL: "causality-violation",
     STRONG_TRANSACTIONAL_CAUSAL: "causality-violation-realtime",
-}
+})
 
 
 class Broken(NamedTuple):

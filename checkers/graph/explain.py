@@ -21,13 +21,13 @@ PATH: Final = "path"  # the label of an edge that stands for the middle of a lon
 _LONGEST: Final = 40  # edges of a cycle that is explained completely
 _SHOWN_AT_EACH_END: Final = 8  # edges of a longer one
 
-_WHAT: Final = {
+_WHAT: Final = frozendict({
     "G0": "a cycle of writes",
     "G1c": "a cycle of writes and reads",
     "G-single": "a read missed a write that it must have seen (read skew)",
     "G-nonadjacent": "several reads each missed a write that they must have seen (long fork)",
     "G2-item": "transactions each missed the other's write (write skew)",
-}
+})
 
 
 class GraphNarrator(ABC):
@@ -134,13 +134,13 @@ def _conclusion(names: list[str]) -> str:
 
 
 NO_ORDER: Final = "no-version-order"
-_BECAUSE: Final = {
+_BECAUSE: Final = frozendict({
     "ww": "{a} wrote before {b}",
     "wr": "{b} read the value of {a}",
     "rw": "{a} read a value that {b} overwrote",
     "process": "{a} completed before {b} of the same process",
     "realtime": "{a} had completed before {b} was invoked",
-}
+})
 
 
 def explain_refutation(refutation: Refutation, narrator: GraphNarrator) -> Anomaly:

@@ -14,12 +14,12 @@ from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.losses import FORBIDDEN_LOSSES
 
 _NAMED: Final = 3  # faults, or nodes of one
-_ROLES: Final = {
+_ROLES: Final = frozendict({
     "region-leader": ", a region's leader,",
     "pd-leader": ", the leader of PD,",
     "pd-follower": ", a follower of PD,",
     "most-leaders": ", the store with most leaders,",
-}
+})
 _LINKS_LIMIT: Final = 200  # characters
 _CUT_OFF: Final = ("alone", "from-stores")  # shapes of partitions
 _OF_RECOVERIES: Final = ("recovery-failed", "timestamps-went-back", "missing-account", "wrong-balance")

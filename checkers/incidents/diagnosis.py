@@ -32,7 +32,7 @@ MOST_INCIDENTS: Final = 20
 _LISTED: Final = 1_000  # operations and keys of an incident
 _WINDOWS: Final = 4  # around anomalies, if the history is too long to read it all
 # Causes come before what they can lead to. Kinds of one rank are ordered by their number of cases.
-_RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3}
+_RANKS: Final = frozendict({symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3})
 _RANK_OF_LOSSES: Final = 2
 _CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
 

@@ -11,7 +11,7 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
 
 # Incidents for anomalies that the transactions do not explain say what the checkers found, and no more.
-_KINDS: Final = {
+_KINDS: Final = frozendict({
     symptoms.LOST_WRITES: ("lost", "lost-key", "lost-row", "lost-payment", "lost-transfer"),
     symptoms.PARTIAL_COMMIT: ("half-commit", "single-entry"),
     symptoms.LOST_UPDATE: ("lost-update", "double-cas"),
@@ -20,8 +20,8 @@ _KINDS: Final = {
     symptoms.TIMESTAMPS: ("commit-before-start", "duplicate-commit-ts"),
     symptoms.NO_RECOVERY: ("slow-recovery",),
     symptoms.STALL: tuple(name for name in ANOMALIES if name.startswith("stalled-")),
-}
-_KIND_OF: Final = {name: kind for kind, names in _KINDS.items() for name in names}
+})
+_KIND_OF: Final = frozendict({name: kind for kind, names in _KINDS.items() for name in names})
 _OF_MONEY: Final = frozenset(("money", "totals", "balances", "escrow"))  # checkers
 _EXPLANATION: Final = 400  # characters
 

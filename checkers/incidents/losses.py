@@ -14,7 +14,13 @@ from quorumquake.harness.core.verdict import Loss
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 
-_NOUNS: Final = {"transfer": "transfer", "add": "add", "write": "write", "cas": "write", "txn": "transaction"}
+_NOUNS: Final = frozendict({
+    "transfer": "transfer",
+    "add": "add",
+    "write": "write",
+    "cas": "write",
+    "txn": "transaction",
+})
 _LAST_READS: Final = 2_000  # among which the final ones are
 
 

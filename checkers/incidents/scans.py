@@ -11,7 +11,7 @@ from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 
-_KINDS: Final = {RETURNED_KEY: symptoms.DELETED_KEYS, SKIPPED_KEY: symptoms.SKIPPED_KEYS}  # by anomaly
+_KINDS: Final = frozendict({RETURNED_KEY: symptoms.DELETED_KEYS, SKIPPED_KEY: symptoms.SKIPPED_KEYS})  # by anomaly
 
 _NAMED: Final = 6  # keys
 _LISTED: Final = 1_000  # operations and keys of an incident

@@ -23,7 +23,7 @@ from quorumquake.harness.history.faults import InjectedFault
 
 _NAMED: Final = 6  # keys or accounts
 _STORES: Final = 3
-_HOW: Final = {True: "much", False: "little"}
+_HOW: Final = frozendict({True: "much", False: "little"})
 
 
 def has_times(time: Longs) -> bool:

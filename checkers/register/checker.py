@@ -61,12 +61,12 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.interning import NIL
 lazy from quorumquake.checkers.register.sequential import sequential
 
-SESSIONS: Final = {
+SESSIONS: Final = frozendict({
     MONOTONIC_READS: "non-monotonic-read",
     MONOTONIC_WRITES: "non-monotonic-write",
     READ_YOUR_WRITES: "own-write-missed",
     WRITES_FOLLOW_READS: "cause-missed",
-}
+})
 MODELS: Final = "models"  # the key of ``Verdict.details`` with the models that the reads satisfy
 _UNKNOWN: Final = "consistency is unknown:"
 

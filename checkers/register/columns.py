@@ -20,8 +20,9 @@ from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL, Interner
 
 READ, WRITE, CAS = range(3)  # kinds of operations
-REGISTER_F: Final = {"read": READ, "write": WRITE, "cas": CAS}
-KV_F: Final = {"get": READ, "put": WRITE, "append": CAS}  # an append depends on the value before it, like a cas
+REGISTER_F: Final = frozendict({"read": READ, "write": WRITE, "cas": CAS})
+# An append depends on the value before it, like a cas.
+KV_F: Final = frozendict({"get": READ, "put": WRITE, "append": CAS})
 
 _NOTHING: Final = (NIL, NIL, NIL)
 _IGNORED: Final = [None, None]  # replaces a value that the encoder ignores

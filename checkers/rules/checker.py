@@ -22,10 +22,10 @@ from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.system.tuning import no_garbage_collection
 
 PART_MESSAGES: Final = 1_200_000  # a longer record is checked in parts, which limits the memory
-_UNREADABLE: Final = {  # by the kind of a command, the rules that would have to understand it
+_UNREADABLE: Final = frozendict({  # by the kind of a command, the rules that would have to understand it
     "unknown-record": (OF_TRANSACTIONS, "the log has a lock or a write record in an unknown format"),
     "unknown": (OF_REGIONS | OF_TRANSACTIONS, "the log has an unknown command"),
-}
+})
 
 
 @no_garbage_collection()

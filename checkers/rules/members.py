@@ -26,7 +26,7 @@ KEPT_CONF_VERS: Final = 16  # below the highest of a region, from one part of a 
 
 _CHANGES: Final = ("change-members", *RAISE_VERSION)
 _RAISE_CONF_VER: Final = ("change-members", "prepare-merge")
-_AFTER_JOINT: Final = {INCOMING: VOTER, DEMOTING: LEARNER}
+_AFTER_JOINT: Final = frozendict({INCOMING: VOTER, DEMOTING: LEARNER})
 
 
 class Membership:

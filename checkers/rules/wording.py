@@ -8,8 +8,8 @@ from quorumquake.harness.history.store_message import HELD, LOST, Command, Entry
 from quorumquake.harness.history.traced_request import TracedRequest
 
 _KEYSPACE_BYTES: Final = 4  # "x" and the number of the keyspace
-_KINDS: Final = {"P": "put", "D": "delete", "L": "lock", "S": "pessimistic", "H": "shared"}
-_FATES: Final = {LOST: " (the relay lost it)", HELD: " (the relay held it)"}
+_KINDS: Final = frozendict({"P": "put", "D": "delete", "L": "lock", "S": "pessimistic", "H": "shared"})
+_FATES: Final = frozendict({LOST: " (the relay lost it)", HELD: " (the relay held it)"})
 
 
 def client_key(stored: bytes) -> bytes:

@@ -209,7 +209,7 @@ class Coverage:
 
 _NO_OVERLAP: Final = "no two transactions overlapped, so the run says nothing on isolation: raise --rate"
 _CONNECTIONS: Final = ", or let the database accept several connections"
-_MODES: Final = {
+_MODES: Final = frozendict({
     "two-phase": "two-phase commit",
     "async": "async commit",
     "one-phase": "one-phase commit",
@@ -218,7 +218,7 @@ _MODES: Final = {
     "follower": "reads from followers",
     "stale": "stale reads",
     "safe-ts": "reads at a replica's safe timestamp",
-}
+})
 
 
 def _outages(faults: Sequence[InjectedFault]) -> list[InjectedFault]:

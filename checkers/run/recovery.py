@@ -77,11 +77,11 @@ def recovery_times(history: History, *, with_unverified: bool = False) -> Times:
 
 
 OF_REPLICAS: Final = "replicas"  # the only kind of slow recovery that is not about operations
-_MISSED: Final = {
+_MISSED: Final = frozendict({
     "success": "no operation had succeeded",
     OF_REPLICAS: "regions still lacked replicas",
     "throughput": "fewer operations succeeded than before the first fault",
-}
+})
 
 
 def find_slow_recovery(most_s: int, history: History, *, with_unverified: bool = False) -> Iterator[Finding]:

@@ -25,7 +25,7 @@ NOTABLE_NS: Final = SECOND  # shorter outages are not reported
 _NEVER: Final = np.iinfo(np.int64).max
 QUANTILES: Final = PERCENTILES | {"max": 1.0}
 _ERRORS_READ: Final = 2000  # of a history with more errors, evenly spread: only the JSON lines hold them
-OUTCOMES: Final = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
+OUTCOMES: Final = frozendict({"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE})
 
 
 class Stats:

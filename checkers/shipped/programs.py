@@ -265,7 +265,7 @@ def _asked_no_region(case: _Case) -> bool:
 
 
 # By the id of a finding: whether a case has its symptom, and whether the record proves its cause.
-_MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool]]]] = {
+_MATCHERS: Final[frozendict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool]]]] = frozendict({
     "lock-beside-async-commit": (
         lambda case: _is_stuck_after_late_lock(case) and bool(case.trace.program.kinds & {"async", "one-phase"}),
         _resolves_only_async_keys,
@@ -278,6 +278,6 @@ _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool
         lambda case: case.violation.rule == WRONG_OLD_VALUE,
         lambda case: sent_cached_values_in_program(case.trace),
     ),
-}
+})
 # The findings that a program can match.
 PROVABLE: Final = frozenset(("late-lock-panic", "deleted-key-ttl", _UNPROTECTED, *_MATCHERS))

@@ -28,9 +28,14 @@ from quorumquake.harness.records.shipped import ShippedFinding, shipped_findings
 
 _UNPROTECTED: Final = "unprotected-rollback"
 _EMPTY_MANIFEST: Final = "[PD:leveldb:ErrLevelDBOpen]leveldb: manifest corrupted (field 'comparer'): missing"
-_REFUSALS: Final = frozenset(
-    ("StaleCommand", "NotLeader", "EpochNotMatch", "RegionNotFound", "ServerIsBusy", "NotSent")
-)
+_REFUSALS: Final = frozenset((
+    "StaleCommand",
+    "NotLeader",
+    "EpochNotMatch",
+    "RegionNotFound",
+    "ServerIsBusy",
+    "NotSent",
+))
 
 Fixes = Mapping[str, tuple[str, ...]]  # by the id of a finding: the versions that have its fix
 
@@ -172,21 +177,19 @@ def _prewrites_behind(broken: BrokenRule, record: RunRecord) -> list[TracedReque
     return [each for each in requests if each.type == "Prewrite"]
 
 
-_PROOFS: Final = frozendict(
-    {
-        FORGOTTEN_LOCK: Proof(_forgot_lock),
-        "pd-manifest-lost": Proof(_lost_manifest_with_power),
-        "pipelined-false-failure": Proof(_denied_pipelined_commit_at_deadline),
-        "repeated-raw-write": Proof(_resent_raw_write),
-        "stale-command-false-failure": Proof(_denied_commit_after_stale_command),
-        "index-lookup-panic": Proof(polled_ended_scan),
-        "read-index-panic": Proof(lost_read_index),
-        "full-disk-snapshot-panic": Proof(wrote_snapshot_to_full_disk),
-        "safe-ts-of-destroyed-peer": Proof(asked_for_destroyed_replica),
-        "early-sync": Proof(_declared_sync_with_gap),
-        _UNPROTECTED: Proof(_rolled_back_optimistic_primary),
-    }
-)
+_PROOFS: Final = frozendict({
+    FORGOTTEN_LOCK: Proof(_forgot_lock),
+    "pd-manifest-lost": Proof(_lost_manifest_with_power),
+    "pipelined-false-failure": Proof(_denied_pipelined_commit_at_deadline),
+    "repeated-raw-write": Proof(_resent_raw_write),
+    "stale-command-false-failure": Proof(_denied_commit_after_stale_command),
+    "index-lookup-panic": Proof(polled_ended_scan),
+    "read-index-panic": Proof(lost_read_index),
+    "full-disk-snapshot-panic": Proof(wrote_snapshot_to_full_disk),
+    "safe-ts-of-destroyed-peer": Proof(asked_for_destroyed_replica),
+    "early-sync": Proof(_declared_sync_with_gap),
+    _UNPROTECTED: Proof(_rolled_back_optimistic_primary),
+})
 
 
 @cache

@@ -13,7 +13,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState
 
-_SYMPTOMS: Final[dict[Kind, str]] = {
+_SYMPTOMS: Final[frozendict[Kind, str]] = frozendict({
     "timestamps": "PD gave no current timestamp",
     "region": "region {region} did not serve",
     "key": "key {name} in region {region} could not be read and locked",
@@ -25,13 +25,13 @@ _SYMPTOMS: Final[dict[Kind, str]] = {
     "agreement": "without a write, the replica of region {region} on {name} did not agree with a leader",
     "read": "without a write, the replica of region {region} on {name} served no read",
     "safe-ts": "without a write, the safe timestamp of region {region} stayed behind on {name}",
-}
-_NAMES: Final[dict[Kind, str]] = {
+})
+_NAMES: Final[frozendict[Kind, str]] = frozendict({
     "member": "stalled-agreement",
     "route": "stalled-agreement",
     "read": "stalled-read",
     "safe-ts": "stalled-safe-ts",
-}
+})
 _OF_ANY_SERVER: Final = ("stalled-timestamps", "stalled-region", "stalled-key")
 _ERROR: Final = 300  # characters
 

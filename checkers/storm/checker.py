@@ -19,11 +19,11 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.storm.entries import STORM_RECORD, RangeProgram, read_storm
 
 # For each event, its words in the log and the fields that identify it. All replicas log it, and again after a restart.
-_LOGGED: Final = {
+_LOGGED: Final = frozendict({
     "merges": (b'["execute CommitMerge"]', (b"region_id", b"index")),
     "rollbacks": (b"cmd_type: RollbackMerge", (b"region_id", b"index")),
     "destroyed": (b'["peer destroy itself"]', (b"peer_id",)),
-}
+})
 _FIELD: Final = re.compile(rb"\[(\w+)=(\d+)\]")
 
 

@@ -33,7 +33,7 @@ from quorumquake.harness.records.table.selects import (
 WRONG_ANSWERS: Final = ("wrong-rows", "wrong-index", "wrong-sum", "stale-cache", "damaged-answer")
 MOST_IN_DOUBT: Final = 8  # transfers; the checker tries each combination of their outcomes
 
-_WIDTHS: Final = {"rows": 3, "lookup": 3, "accounts": 1}  # the rows of all other queries have two numbers
+_WIDTHS: Final = frozendict({"rows": 3, "lookup": 3, "accounts": 1})  # the rows of all other queries have two numbers
 _REFUSED: Final = "the store refused the query: "
 
 

@@ -34,7 +34,7 @@ HIDDEN: Final = 6  # an element whose writer is open, see ``checkers.txn.repeate
 
 _SMALL: Final = 1 << 62  # smaller integers are their own codes
 _LOW: Final = -_SMALL
-_SHORT: Final = {"read": "r", "write": "w"}  # other names of micro-operations
+_SHORT: Final = frozendict({"read": "r", "write": "w"})  # other names of micro-operations
 
 _MISMATCH: Final = "the micro-operations of the completion are not those of its invocation"
 

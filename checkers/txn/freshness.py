@@ -187,10 +187,10 @@ class _RegisterReads(_AcknowledgedReads):
         return [witness], f"it wrote {new}. That is newer: {proof}"
 
 
-_READS: Final[Mapping[str, type[_ListReads | _RegisterReads]]] = {
+_READS: Final[Mapping[str, type[_ListReads | _RegisterReads]]] = frozendict({
     ListAppendChecker.name: _ListReads,
     RwRegisterChecker.name: _RegisterReads,
-}
+})
 
 
 class Freshness:

@@ -189,9 +189,9 @@ class RepeatedValues:
         value[self._rows] = self._own_value[shown[self._number]]
         what = ops.what.copy()
         if not others:
-            is_open = np.array(
-                [len(read.writes) > 1 and number not in choice for number, read in enumerate(self.reads)]
-            )
+            is_open = np.array([
+                len(read.writes) > 1 and number not in choice for number, read in enumerate(self.reads)
+            ])
             what[self._rows[is_open[self._number]]] = HIDDEN if self._of_lists else UNREAD
         return ops._replace(value=value, what=what)
 

@@ -65,10 +65,10 @@ INJECTIONS: Final = (
 )
 
 # The injections of each ability, by its name: ``processes`` stands for ``kill``, ``stop`` and ``pause``.
-FAULT_ABILITIES: Final = {
+FAULT_ABILITIES: Final = frozendict({
     ability.__name__.lower(): tuple(name for name in INJECTIONS if hasattr(ability, name))
     for ability in (Processes, Network, Clocks, Leaders, Regions, Membership, Disks)
-}
+})
 
 # What ``degrade`` can do. Some clusters support only a part of it.
 ASPECTS: Final = ("loss", "delay", "duplicate", "reorder", "rate")
@@ -90,7 +90,7 @@ SET_FAILPOINTS: Final = "set_failpoints"  # only on servers that the harness has
 RELAY_RAFT: Final = "relay_raft"  # see ``cluster.api.raft.RaftMessages``
 KEEP_OUTAGES: Final = "keep_outages"  # see ``cluster.api.faults.Outages``
 REPLACE_NODES: Final = "replace_nodes"
-WHY_UNLISTED: Final = {
+WHY_UNLISTED: Final = frozendict({
     **dict.fromkeys(
         (RELAY_RAFT, SLOW_THREADS, CHANGE_SETTINGS, DAMAGE_FILES),
         "it needs --cluster docker, which creates the stores for this run",
@@ -105,7 +105,7 @@ WHY_UNLISTED: Final = {
     DISTURB_REQUESTS: "it needs a real TiKV with --client client-go, and no --target",
     AIM_AT_CHANGES: "it needs --cluster docker",
     CUT_OFF_CLIENTS: "it needs --cluster docker with --client client-go, and no --target",
-}
+})
 
 # What some workloads need.
 COLLECT_GARBAGE: Final = "collect_garbage"

@@ -47,10 +47,10 @@ class SeenStores(NamedTuple):
     """
 
     states: Mapping[str, str]
-    slow_scores: Mapping[str, int] = {}
+    slow_scores: Mapping[str, int] = frozendict()
     evicted: tuple[str, ...] | None = ()
     busy: tuple[str, ...] = ()
-    leaders: Mapping[str, int] = {}
+    leaders: Mapping[str, int] = frozendict()
 
 
 class SeenProcess(NamedTuple):

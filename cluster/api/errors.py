@@ -21,7 +21,7 @@ class StoreError(Exception):
 
     definite: ClassVar[bool] = False
     word: str = "store-error"
-    notes: Mapping[str, Any] = {}
+    notes: Mapping[str, Any] = frozendict()
 
 
 class Undetermined(StoreError):

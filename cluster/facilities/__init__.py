@@ -78,7 +78,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     expect_lost_store: Callable[[], None] | None = None
     lacks_auto_sync: bool = False
     pruner: Prunes | None = None
-    reached: Mapping[str, int] = {}
+    reached: Mapping[str, int] = frozendict()
     notes: Callable[[], Sequence[str]] = tuple
     failure: Callable[[], str] = str
     postpone_stop: Callable[[], AbstractContextManager[None]] = nullcontext

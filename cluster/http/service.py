@@ -38,7 +38,7 @@ class Request(msgspec.Struct, frozen=True):
 
     method: str
     path: str
-    headers: Mapping[str, str] = {}
+    headers: Mapping[str, str] = frozendict()
     body: Any = None
     line: str = ""
 

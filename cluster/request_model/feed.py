@@ -17,7 +17,7 @@ from quorumquake.cluster.request_model.records import (
 )
 from quorumquake.harness.records.fuzz.requests import END, Message
 
-_OP_TYPES: Final = {"Put": "PUT", "Del": "DELETE"}
+_OP_TYPES: Final = frozendict({"Put": "PUT", "Del": "DELETE"})
 _LAST_OF_TICDC: Final = 255  # a higher txn_source marks the writes of other tools, which no feed delivers
 
 

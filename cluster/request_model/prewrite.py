@@ -20,7 +20,7 @@ from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
 _SKIP: Final = "SKIP_PESSIMISTIC_CHECK"
 _LOCKED: Final = "DO_PESSIMISTIC_CHECK"
 _CONSTRAINT: Final = "DO_CONSTRAINT_CHECK"
-_LOCK_KINDS: Final = {"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"}
+_LOCK_KINDS: Final = frozendict({"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"})
 _LOST: Final = "PessimisticLockNotFound"
 
 

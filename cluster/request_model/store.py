@@ -15,7 +15,7 @@ from quorumquake.harness.records.fuzz.requests import END, FIRST, Ask, Message, 
 
 __all__ = ["ModelPanic", "ModelStore"]
 
-_METHODS: Final = {
+_METHODS: Final = frozendict({
     "KvGet": "get",
     "KvBatchGet": "batch_get",
     "KvScan": "scan",
@@ -64,7 +64,7 @@ _METHODS: Final = {
     "restart": "restart",
     "safe-point": "set_safe_point",
     "compact": "compact",
-}
+})
 _WITH_ERROR_LIST: Final = {"KvPrewrite", "KvFlush", "KvPessimisticLock", "queue", "wake"}
 _IN_MEMORY_LOCKS: Final = ("pessimistic-txn.pipelined", "pessimistic-txn.in-memory")
 

@@ -166,12 +166,12 @@ def _pessimistic_rollback(mvcc: Mvcc, command: wire.PessimisticRollback) -> Eval
 # first, so that a repeated prewrite always gets the same answer. And it never restores a lost pessimistic lock: locks
 # are not pipelined here, so none is lost.
 
-_LOCK_KIND: Final[dict[wire.MutationKind, wire.LockKind]] = {
+_LOCK_KIND: Final[frozendict[wire.MutationKind, wire.LockKind]] = frozendict({
     "put": "put",
     "insert": "put",
     "delete": "delete",
     "lock": "lock",
-}
+})
 _MUST_BE_ABSENT: Final[tuple[wire.MutationKind, ...]] = ("insert", "check_not_exists")
 
 

@@ -330,7 +330,7 @@ class Raft:
             self.log.compact(flushed - self.config.compact_after)
 
 
-_HANDLERS: dict[type, Callable[[Raft, Any], object]] = {
+_HANDLERS: frozendict[type, Callable[[Raft, Any], object]] = frozendict({
     AppendEntries: on_append,
     Heartbeat: on_heartbeat,
     InstallSnapshot: on_snapshot,
@@ -339,4 +339,4 @@ _HANDLERS: dict[type, Callable[[Raft, Any], object]] = {
     VoteRequest: lambda raft, request: raft.election.on_request(request),
     VoteReply: lambda raft, reply: raft.election.on_reply(reply),
     TimeoutNow: lambda raft, message: raft.election.on_timeout_now(message),
-}
+})

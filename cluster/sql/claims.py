@@ -92,14 +92,14 @@ CLAIMS: Final = (
 )
 
 # TiDB and MariaDB also give the version of a MySQL, so they come first.
-_VERSIONS: Final = {
+_VERSIONS: Final = frozendict({
     TIDB: r"TiDB-v?((?:CLOUD\.)?\d+(?:\.\d+)*|\w+)",
     MARIADB: r"^(?:5\.5\.5-)?(\d+(?:\.\d+)*).*MariaDB",
     POSTGRESQL: r"^PostgreSQL (\d+(?:\.\d+)*)",
     MYSQL: r"^(\d+(?:\.\d+)+)",
-}
+})
 # Products that answer like one of those, and how the text shows them and their own version.
-_LOOKALIKES: Final = {
+_LOOKALIKES: Final = frozendict({
     "YugabyteDB": r"-YB-([\d.]+)",
     "CockroachDB": r"^CockroachDB \w+ v([\d.]+)",
     "Greenplum": r"Greenplum Database ([\d.]+)",
@@ -109,7 +109,7 @@ _LOOKALIKES: Final = {
     "SingleStore": r"SingleStore()",
     "Galera": r"wsrep_on=ON()",
     "Group Replication": r"group_replication_single_primary_mode=OFF()",
-}
+})
 
 
 def name_server(version: str) -> str:

@@ -40,11 +40,11 @@ _TELLING: Final = (
     "SHOW VARIABLES WHERE variable_name IN ('version_comment', 'wsrep_on', 'group_replication_single_primary_mode')"
 )
 _REPLICAS: Final = "it needs the replicas of TiKV, which SQL does not show"
-_LACKING: Final = {
+_LACKING: Final = frozendict({
     RAW_KEYS: "it needs a real TiKV, such as --cluster docker",
     **dict.fromkeys((api.TIMESTAMPS, api.COLLECT_GARBAGE), NO_TIMESTAMPS),
     **dict.fromkeys((api.READ_REPLICAS, api.CHOOSE_LEADERS, api.PLACE_REPLICAS), _REPLICAS),
-}
+})
 
 
 @contextlib.asynccontextmanager

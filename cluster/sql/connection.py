@@ -12,7 +12,7 @@ from quorumquake.harness.system.install_hint import install_hint
 
 Rows = Sequence[Sequence[Any]]
 
-DRIVERS: Final = {POSTGRESQL: "asyncpg", MYSQL: "asyncmy"}
+DRIVERS: Final = frozendict({POSTGRESQL: "asyncpg", MYSQL: "asyncmy"})
 
 
 class SqlError(Exception):

@@ -18,7 +18,11 @@ LOCK_WAIT_S: Final = 2
 _ROUND_TRIPS: Final = 20  # that a transaction waits for a lock if the server detects deadlocks too slowly
 _LEAST_WAIT_MS: Final = 30
 
-_COMMIT_MODES: Final[Mapping[str, CommitMode]] = {"2pc": "two-phase", "async_commit": "async", "1pc": "one-phase"}
+_COMMIT_MODES: Final[Mapping[str, CommitMode]] = frozendict({
+    "2pc": "two-phase",
+    "async_commit": "async",
+    "1pc": "one-phase",
+})
 
 
 class Begin(NamedTuple):

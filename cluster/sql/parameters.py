@@ -26,7 +26,7 @@ _IGNORED: Final = re.compile(
     re.IGNORECASE,
 )
 # Settings of libpq that asyncpg lacks: the variable of each, and the values that require nothing.
-_UNSUPPORTED: Final = {
+_UNSUPPORTED: Final = frozendict({
     "channel_binding": ("PGCHANNELBINDING", ("disable", "prefer")),
     "gssencmode": ("PGGSSENCMODE", ("disable", "prefer")),
     "sslcertmode": ("PGSSLCERTMODE", ("allow",)),
@@ -35,19 +35,24 @@ _UNSUPPORTED: Final = {
     "require_auth": ("PGREQUIREAUTH", ()),
     "requirepeer": ("PGREQUIREPEER", ()),
     "hostaddr": ("PGHOSTADDR", ()),
-}
+})
 _VERIFIED: Final = "sslmode=verify-full&sslrootcert=system"
 _YES: Final = ("1", "true")
 # How other clients ask for TLS: a parameter, its values, and the mode that they mean as an index of ``TLS_MODES``.
-_ASKS_FOR_TLS: Final = {
+_ASKS_FOR_TLS: Final = frozendict({
     "ssl": {**dict.fromkeys(_YES, 2), "0": 0, "false": 0, **{mode: at for at, mode in enumerate(_SSL_MODES)}},
     "requiressl": {"1": 2, "0": 1},
     "sslaccept": {"strict": 4, "accept_invalid_certs": 2},
     "tls": {"true": 4, "skip-verify": 2, "preferred": 1, "false": 0},
     "ssl_verify_cert": {**dict.fromkeys(_YES, 3), "0": 1, "false": 1},
     "ssl_verify_identity": {**dict.fromkeys(_YES, 4), "0": 1, "false": 1},
-}
-_OF_MYSQL: Final = {"ssl_mode": "ssl-mode", "sslmode": "ssl-mode", "ssl_ca": "ssl-ca", "unix_socket": "socket"}
+})
+_OF_MYSQL: Final = frozendict({
+    "ssl_mode": "ssl-mode",
+    "sslmode": "ssl-mode",
+    "ssl_ca": "ssl-ca",
+    "unix_socket": "socket",
+})
 
 
 @dataclass

@@ -74,7 +74,7 @@ class PredicateAnomaly(NamedTuple):
     story: str
 
 
-ANOMALIES: Final[Mapping[str, PredicateAnomaly]] = {
+ANOMALIES: Final[Mapping[str, PredicateAnomaly]] = frozendict({
     PMP: PredicateAnomaly(
         "Phantom read",
         ((1, "search"), (2, "add"), (2, "commit"), (1, "search"), (1, "commit")),
@@ -94,11 +94,11 @@ ANOMALIES: Final[Mapping[str, PredicateAnomaly]] = {
         lambda trial: trial.reads(1) == trial.reads(2) == [[]] and len(trial.reads(3)[0]) == 2,
         "T1 and T2 each found no row with {predicate}. Then each {added}, and both committed.",
     ),
-}
+})
 
 # What Hermitage and the manuals in `claims` say that a level prevents. InnoDB's writes act on the newest rows, and the
 # snapshot isolation of MariaDB 11.6.2 leaks. For TiDB, the sources on writes cover only its pessimistic mode.
-PREVENTED: Final[Mapping[tuple[str, str], tuple[str, ...]]] = {
+PREVENTED: Final[Mapping[tuple[str, str], tuple[str, ...]]] = frozendict({
     (POSTGRESQL, REPEATABLE_READ): (PMP, PMP_WRITE),
     (POSTGRESQL, SERIALIZABLE): (PMP, PMP_WRITE, G2),
     (MYSQL, REPEATABLE_READ): (PMP,),
@@ -106,7 +106,7 @@ PREVENTED: Final[Mapping[tuple[str, str], tuple[str, ...]]] = {
     (MARIADB, REPEATABLE_READ): (PMP,),
     (MARIADB, SERIALIZABLE): (PMP, PMP_WRITE, G2),
     (TIDB, REPEATABLE_READ): (PMP,),
-}
+})
 
 
 def permits(claim: LevelClaim, anomaly: str) -> bool:

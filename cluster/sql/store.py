@@ -24,7 +24,7 @@ from quorumquake.harness.core.user_errors import OperationError
 NO_TIMESTAMPS: Final = "it needs the timestamps of TiKV, which SQL does not offer"
 RECONNECT_S: Final = 0.1  # after a failed attempt, so that clients do not flood a server that restarts
 CLOSE_S: Final = 1.0
-_DIALECTS: Final[Mapping[str, type[SqlDialect]]] = {claims.POSTGRESQL: Postgresql, claims.TIDB: Tidb}
+_DIALECTS: Final[Mapping[str, type[SqlDialect]]] = frozendict({claims.POSTGRESQL: Postgresql, claims.TIDB: Tidb})
 
 
 class Session(msgspec.Struct, frozen=True):

@@ -30,15 +30,15 @@ RETRY_S: Final = 10.0  # enough for a region to elect a new leader
 ONLY_RAW_KEYS: Final = (
     "sets storage.enable-ttl on API version 1, so it serves only raw keys: remove that key, or use API version 2"
 )
-_WRONG_API: Final = {  # by TiKV's words in the error; the first match counts
+_WRONG_API: Final = frozendict({  # by TiKV's words in the error; the first match counts
     "V1ttl": ONLY_RAW_KEYS,
     "InvalidKeyMode": "uses API version 2: name a keyspace with --keyspace NAME, such as --keyspace DEFAULT",
     "ApiVersionNotMatched": "uses API version 1, which has no keyspaces: omit --keyspace",
-}
-_WRONG_RAW_API: Final = {
+})
+_WRONG_RAW_API: Final = frozendict({
     "storage: V2": _WRONG_API["InvalidKeyMode"],
     "storage: V1": _WRONG_API["ApiVersionNotMatched"],
-}
+})
 
 
 async def check_access(addresses: Sequence[str], access: Access, *, for_clients: bool = True) -> None:

@@ -134,9 +134,9 @@ class TikvCluster(HostCluster):
             self.pd.keep_borders(split_keys)
         with contextlib.suppress(PdError):
             if refusing:
-                idle = listed(
-                    [self.servers.name_at(each.address) for each in await self.api.stores() if each.id in refusing]
-                )
+                idle = listed([
+                    self.servers.name_at(each.address) for each in await self.api.stores() if each.id in refusing
+                ])
                 warnings.append(
                     f"PD gave {idle} no leader of the workload at the start, so faults there may test little"
                 )

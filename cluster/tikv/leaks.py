@@ -34,7 +34,7 @@ _BUSY_LEVEL_0: Final = 4  # files; with many, a store postpones the deletion of 
 _OLD_SNAPSHOT_S: Final = 20  # a store also keeps the ranges that a snapshot can read
 
 # A series is the name of a gauge, and then the values of its labels.
-_GAUGES: Final = {
+_GAUGES: Final = frozendict({
     leaks.SNAPSHOTS: ("tikv_engine_num_snapshots", "kv"),
     leaks.WAITING_LOCKS: ("tikv_lock_wait_queue_entries_gauge_vec", "waiters"),
     leaks.COMMANDS: ("tikv_scheduler_contex_total",),  # the typo is TiKV's
@@ -43,7 +43,7 @@ _GAUGES: Final = {
     leaks.FEED_BYTES: ("tikv_cdc_sink_memory_bytes",),
     leaks.REPLICAS: ("tikv_raftstore_region_count", "region"),  # minus the replicas that PD lists
     leaks.RANGES: ("tikv_pending_delete_ranges_of_stale_peer",),
-}
+})
 _OLDEST: Final = ("tikv_engine_oldest_snapshot_duration", "kv")
 _STARTED: Final = ("process_start_time_seconds",)
 _AT_LEVEL: Final = ("tikv_engine_num_files_at_level",)

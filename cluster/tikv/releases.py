@@ -16,30 +16,30 @@ Firsts = tuple[Release, ...]  # the first release in each line that got a backpo
 OLDEST: Final[Release] = (7, 5, 0)  # that we support: we have compared our code with its sources
 
 # The first release with each way to commit or to read.
-MODES_SINCE: Final[Mapping[str, Release]] = {
+MODES_SINCE: Final[Mapping[str, Release]] = frozendict({
     "follower": (4, 0, 0),
     "async": (5, 0, 0),
     "one-phase": (5, 0, 0),
     "stale": (5, 1, 0),
     "safe-ts": (5, 1, 0),
     "pipelined": (8, 0, 0),
-}
+})
 FAIR_LOCKS_SINCE: Final[Release] = (7, 1, 0)  # the first release with long-term support that has them
 KEYSPACES_SINCE: Final[Release] = (7, 1, 0)  # API version 2 needs them in PD
 LIVE_SETTINGS_SINCE: Final[Release] = (7, 5, 0)  # an older store writes each change into its file
 TITAN_REFUSES_TTL_SINCE: Final[Release] = (7, 5, 1)
 IN_MEMORY_REFUSES_TTL_SINCE: Final[Release] = (8, 5, 0)  # the in-memory engine
 # For the steps of ``fuzz``: a release that has the call, as have all later ones.
-CALLS_SINCE: Final[Mapping[str, Release]] = {
+CALLS_SINCE: Final[Mapping[str, Release]] = frozendict({
     **MODES_SINCE,
     "read-committed-follower": MODES_SINCE["follower"],
     "lock-if-exists": (6, 5, 0),
     "fair-lock": FAIR_LOCKS_SINCE,
     "pipelined": (8, 1, 0),
     "shared-lock": (8, 5, 6),
-}
+})
 # The same for programs of single requests. Those that came before ``OLDEST`` may be older than this says.
-REQUESTS_SINCE: Final[Mapping[str, Release]] = {
+REQUESTS_SINCE: Final[Mapping[str, Release]] = frozendict({
     **{kind: CALLS_SINCE[kind] for kind in ("async", "one-phase", "lock-if-exists", "fair-lock", "pipelined")},
     **dict.fromkeys(("existence", "check-ts", "fast-assertions", "strict-assertions", "waits", "memory-locks"), OLDEST),
     **dict.fromkeys(("subscribe", "replicated", "flashback", "pipelined-locks", "no-old-value-cache"), OLDEST),
@@ -48,15 +48,15 @@ REQUESTS_SINCE: Final[Mapping[str, Release]] = {
     "pushing": (8, 5, 0),
     "shared-lock": CALLS_SINCE["shared-lock"],
     "commit-ts": (8, 5, 6),
-}
+})
 SCANS_MEMORY_LOCKS_SINCE: Final[Release] = (7, 6, 0)  # before it, KvScanLock returns only the locks on disk
 # The fields of answers that older stores leave empty.
-FIELDS_SINCE: Final[Mapping[str, Release]] = dict.fromkeys(
+FIELDS_SINCE: Final[Mapping[str, Release]] = frozendict.fromkeys(
     ("has_overlapped_rollback", "has_gc_fence", "gc_fence", "rollback_ts", "txn_lock_not_found"), (9, 0, 0)
 )
 
 # The settings that came after ``OLDEST``. A store ignores one that it lacks.
-SETTINGS_SINCE: Final[Mapping[str, Firsts]] = {
+SETTINGS_SINCE: Final[Mapping[str, Firsts]] = frozendict({
     "gc.num-threads": ((7, 5, 1),),
     **{f"in-memory-engine.{key}": ((8, 5, 0),) for key in ("enable", "capacity", "gc-run-interval")},
     "pessimistic-txn.in-memory-instance-size-limit": ((8, 4, 0),),
@@ -66,26 +66,26 @@ SETTINGS_SINCE: Final[Mapping[str, Firsts]] = {
     "server.graceful-shutdown-timeout": ((8, 5, 5),),
     "server.inspect-network-interval": ((8, 5, 5),),
     "server.snap-min-ingest-size": ((7, 5, 7), (8, 1, 2), (8, 4, 0)),
-}
+})
 UNPERSISTED_ON_SINCE: Final[Release] = (8, 2, 0)  # before it, max-apply-unpersisted-log-limit is 0 by default
 # Older releases have these settings too, but read them only when they start.
-_CHANGEABLE_SINCE: Final[Mapping[str, Firsts]] = {
+_CHANGEABLE_SINCE: Final[Mapping[str, Firsts]] = frozendict({
     "readpool.unified.max-tasks-per-worker": ((7, 6, 0),),
     "storage.flow-control.l0-files-threshold": ((7, 5, 7), (8, 4, 0)),
     "storage.flow-control.memtables-threshold": ((7, 5, 7), (8, 4, 0)),
-}
+})
 # The failpoints that came after ``OLDEST``. A store accepts any name.
-FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = {
+FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = frozendict({
     "apply_snapshot_finished": ((7, 5, 7), (8, 5, 3)),
     "propose_readindex_from_follower": ((8, 5, 6),),
     "resolved_ts_after_handle_change_log": ((8, 5, 6),),
     "region_apply_snap_before_write": ((9, 0, 0),),
-}
+})
 # The gauges of ``leaks.py`` that came after ``OLDEST``.
-GAUGES_SINCE: Final[Mapping[str, Firsts]] = {"tikv_cdc_grpc_connection_count": ((9, 0, 0),)}
+GAUGES_SINCE: Final[Mapping[str, Firsts]] = frozendict({"tikv_cdc_grpc_connection_count": ((9, 0, 0),)})
 # The executors of the coprocessor that came after ``OLDEST``. Pages are of 5.4, and batched tasks of 6.5.
 INDEX_LOOKUP: Final = "IndexLookUp"
-_EXECUTORS_SINCE: Final[Mapping[str, Firsts]] = {INDEX_LOOKUP: ((8, 5, 5),)}
+_EXECUTORS_SINCE: Final[Mapping[str, Firsts]] = frozendict({INDEX_LOOKUP: ((8, 5, 5),)})
 # This preview is older than the later patches of 8.5, although its number is higher.
 _EARLY_PREVIEW: Final = "9.0.0-beta.1"
 _NOT_IN_EARLY_PREVIEW: Final = (
@@ -99,7 +99,7 @@ _NOT_IN_EARLY_PREVIEW: Final = (
 )
 
 # Every release from ``OLDEST`` on has the following: the settings of TiKV and of PD by their tables, and failpoints.
-_OLD_SETTINGS: Final = {
+_OLD_SETTINGS: Final = frozendict({
     "": "memory-usage-limit",
     "cdc": "incremental-scan-speed-limit min-ts-interval old-value-cache-memory-quota sink-memory-quota",
     "coprocessor": "enable-region-bucket region-bucket-size region-max-size region-split-size",
@@ -153,8 +153,8 @@ _OLD_SETTINGS: Final = {
     "storage.block-cache": "capacity",
     "storage.flow-control": "enable l0-files-threshold memtables-threshold",
     "storage.io-rate-limit": "max-bytes-per-sec",
-}
-_OLD_PD_SETTINGS: Final = {
+})
+_OLD_PD_SETTINGS: Final = frozendict({
     "keyspace": "pre-alloc",
     "log": "level",
     "replication": "max-replicas",
@@ -162,7 +162,7 @@ _OLD_PD_SETTINGS: Final = {
         enable-joint-consensus hot-region-schedule-limit low-space-ratio max-store-down-time merge-schedule-limit
         patrol-region-interval region-schedule-limit replica-schedule-limit
     """,
-}
+})
 _OLD_FAILPOINTS: Final = """
     after_calculate_min_commit_ts after_pass_lease_check after_prewrite_one_key after_propose apply_after_prepare_merge
     apply_before_commit_merge apply_before_prepare_merge apply_before_split apply_pending_snapshot

@@ -31,11 +31,11 @@ lazy from quorumquake.cluster.tikv import releases
 lazy from quorumquake.harness.workers.own_client import own_backups
 
 _TASK: Final = "quorumquake"  # the name of the log backup, and of its service safe point
-_SETTINGS: Final = {
+_SETTINGS: Final = frozendict({
     "log-backup.enable": True,
     "log-backup.max-flush-interval": f"{FLUSH_MS}ms",
     "log-backup.min-ts-interval": f"{RESOLVE_MS}ms",
-}
+})
 
 
 class Backups(RecordsCommits):

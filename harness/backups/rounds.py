@@ -18,7 +18,7 @@ from quorumquake.harness.run.plan import Plan
 from quorumquake.nemesis.storage_faults import StorageFault
 
 _BACKUPS: Final = "backups"  # the option, and the only theme
-_ON: Final = {_BACKUPS: True}
+_ON: Final = frozendict({_BACKUPS: True})
 
 
 class WithBackups(DeepRun):

@@ -18,12 +18,12 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.words.known import draft_entry
 from quorumquake.reports.words.verdicts import describe_anomaly, split_explanation
 
-_KEYS: Final = {
+_KEYS: Final = frozendict({
     "anomaly": 'the name of the anomaly, such as "server-crash"',
     "text": "a part of its explanation",
     "link": 'the bug report, such as "https://github.com/tikv/tikv/issues/12345"',
     "until": "the last day on which you accept it, such as 2027-03-31",
-}
+})
 _ALIKE: Final = 0.8  # of two names, from 0 to 1: one of them is a typing error
 _LONGEST: Final = 300  # characters of a drafted text
 
@@ -104,12 +104,12 @@ def draft_entries(results: Results) -> str:
 # What follows the sentence about a crash: the line of the log, here without its time, level and file.
 _LOG_LINE: Final = re.compile(r"\(exit code [^)]*\)[^:]*: (?:.*?\[FATAL\] \[[^]]*\] )?(.+)", re.DOTALL)
 _NO_PANIC: Final = re.compile(r"\[[\d/]+ [^]]+\] \[(?!FATAL)")  # the last lines of a log that does not say why
-_ANY_EXIT: Final = {  # what the explanations of all such anomalies say
+_ANY_EXIT: Final = frozendict({  # what the explanations of all such anomalies say
     CRASH: "the server kv* pd* crashed at * s before the first operation (exit code *) and was down until the end; it "
     "was started again at * s",
     UNREADABLE: "the server kv* pd* gave up * times while it started, first at * s (exit code *) and was down until "
     "the end",
-}
+})
 _LOCATION: Final = re.compile(r"\[location=[^]]+\]")
 
 

@@ -95,7 +95,7 @@ class Profile(NamedTuple):
         return Extent(operations, operations * (self.numbers + self.growth * operations))
 
 
-OF_KINDS: Final[Mapping[str, Cost]] = {
+OF_KINDS: Final[Mapping[str, Cost]] = frozendict({
     "list-append": Cost(800, 0),
     "rw-register": Cost(570, 30),
     "bank": Cost(100, 27),
@@ -107,8 +107,8 @@ OF_KINDS: Final[Mapping[str, Cost]] = {
     "queue": Cost(280, 0),
     "timestamps": Cost(280, 0),
     "lock": Cost(530, 0),
-}
-OF_WORKLOADS: Final[Mapping[str, Profile]] = {
+})
+OF_WORKLOADS: Final[Mapping[str, Profile]] = frozendict({
     "append": Profile(Cost(500, 22), 45),
     "backup": Profile(Cost(500, 42), 44),
     "bank": Profile(OF_KINDS["bank"], 52),
@@ -131,7 +131,7 @@ OF_WORKLOADS: Final[Mapping[str, Profile]] = {
     "time-travel": Profile(Cost(500, 21), 26),
     "tso": Profile(Cost(300, 0), 7),
     "withdraw": Profile(Cost(500, 29), 18),
-}
+})
 _ANY_WORKLOAD: Final = Profile(Cost(500, 50), 20)  # most of it is the checker of snapshots
 
 

@@ -19,7 +19,7 @@ _COUNTED: Final = frozenset(  # the details of checkers that add up
      "transactions", "with_read_timestamp", "withdrawn", DROPPED)
 )  # fmt: skip
 ONCE_IS_ENOUGH: Final = "replicas"  # this checker asks whether the run has shown something
-_WEIGHT: Final[Mapping[Validity, int]] = {True: 0, "unknown": 1, False: 2}
+_WEIGHT: Final[Mapping[Validity, int]] = frozendict({True: 0, "unknown": 1, False: 2})
 
 
 class Merger:

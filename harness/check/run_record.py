@@ -11,7 +11,7 @@ from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import read_description
 
-_LIBRARIES: Final = {"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"}
+_LIBRARIES: Final = frozendict({"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"})
 
 
 class _Store(msgspec.Struct):

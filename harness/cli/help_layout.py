@@ -11,20 +11,20 @@ import click
 from quorumquake.harness.cli.short_help import BRIEFLY, FIRST_COMMANDS, SHORT_HELP, ShortHelp
 from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNING, SIM, SQL, TIKV, Group, Option
 
-COMMANDS_BY_TASK: Final = {
+COMMANDS_BY_TASK: Final = frozendict({
     "Test TiKV": ("run", "lab", "explore", "past-bugs", "fuzz", "guarantees"),
     "Judge a release": ("gate", "drill", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink", "bug-report"),
     "Prepare": ("doctor", "build-client", "list", "new", "cluster", "hosts", "keys", "test-driver"),
     "Search the simulation": ("selftest", "soak"),
     "Other systems": ("isolation", "convert"),
-}
+})
 
 _OTHER_SYSTEMS: Final = "Other systems (SQL databases and HTTP services)"
 _ZONES: Final = "Zones (simulated or in Docker)"
 _REAL_TIKV: Final = "Any real TiKV"
 _OWN_CLUSTER: Final = "Your own cluster (--cluster pd://HOST:PORT)"
-_HEADING_BY_NEED: Final = {
+_HEADING_BY_NEED: Final = frozendict({
     SIM: "The simulated cluster (--cluster sim)",
     REAL: _REAL_TIKV,
     TIKV: _REAL_TIKV,
@@ -33,9 +33,9 @@ _HEADING_BY_NEED: Final = {
     RUNNING: _OWN_CLUSTER,
     K8S: "TiKV on Kubernetes (--cluster k8s://NAMESPACE/NAME)",
     SQL: _OTHER_SYSTEMS,
-}
+})
 # For these options, the heading does not follow from the cluster that they need.
-_HEADING_BY_NAME: Final = {
+_HEADING_BY_NAME: Final = frozendict({
     "cluster": Group.GENERAL,
     "bug": Group.FAULTS,  # the mistakes of applications work on every cluster
     "zones": _ZONES,
@@ -44,7 +44,7 @@ _HEADING_BY_NAME: Final = {
     "target": _OTHER_SYSTEMS,
     "mapping": _OTHER_SYSTEMS,
     "trace-url": _OTHER_SYSTEMS,
-}
+})
 _HEADINGS: Final = (*Group, _ZONES, *_HEADING_BY_NEED.values())
 
 _OPTION_WIDTH: Final = 23  # columns for the name of an option; a longer one has its text on the next line

@@ -19,11 +19,11 @@ from quorumquake.harness.core.text import count
 from quorumquake.harness.system.aio import run_in_real_time
 from quorumquake.reports.terminal.console import as_json, say, show
 
-_ADVICE: Final[Mapping[State, str]] = {
+_ADVICE: Final[Mapping[State, str]] = frozendict({
     "ended": "add --delete to delete them",
     "abandoned": "make sure that no killed run and no run of 0.7.0 or older is going, and add --delete --abandoned",
     "going": "a killed run counts as abandoned after an hour",
-}
+})
 
 
 class RunKeys(msgspec.Struct):

@@ -26,10 +26,12 @@ from quorumquake.harness.config.options import (
 )
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
-_DOCTOR_CLUSTER: Final = {
+_DOCTOR_CLUSTER: Final = frozendict({
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
-}
-_RAW_KEYS: Final = {"raw-cluster": replace(RUN["raw-cluster"], help="The cluster is for raw keys, so look at those.")}
+})
+_RAW_KEYS: Final = frozendict({
+    "raw-cluster": replace(RUN["raw-cluster"], help="The cluster is for raw keys, so look at those.")
+})
 
 
 @click.group(cls=CommandGroup)
@@ -61,9 +63,9 @@ def new_scenario(name: str) -> ExitCode:
 
 @new.command("k8s")
 @click.argument("namespace")
-@takes(
-    {"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject; required. all: all that work there.")}
-)
+@takes({
+    "nemesis": replace(RUN["nemesis"], help="The faults that runs may inject; required. all: all that work there.")
+})
 def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
     """Write the Kubernetes roles that runs in NAMESPACE need.
 

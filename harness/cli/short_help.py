@@ -28,7 +28,7 @@ class ShortHelp:
 FIRST_COMMANDS: Final = ("doctor", "run", "explore", "bug-report", "gate")  # `quorumquake -h` only names the others
 
 # Shorter texts for options that mean the same in every command.
-BRIEFLY: Final = {
+BRIEFLY: Final = frozendict({
     "--version": "Release of TiKV and PD in Docker.",
     "--kv-binary": "Your tikv-server; --version then chooses only PD.",
     "--topology": "Make the cluster like this TiUP or TidbCluster file.",
@@ -36,10 +36,10 @@ BRIEFLY: Final = {
     "--known": "TOML file with accepted anomalies.",
     "--hosts": "TOML file with the nodes that faults may touch.",
     "--driver": "Test the client library behind this program.",
-}
+})
 
 # The keys are the words that follow `quorumquake`.
-SHORT_HELP: Final = {
+SHORT_HELP: Final = frozendict({
     "": ShortHelp(
         (
             "run bank --seed 7",
@@ -173,13 +173,11 @@ SHORT_HELP: Final = {
     "new workload": ShortHelp(("new workload ticket-sales",)),
     "new k8s": ShortHelp(("new k8s shop --nemesis kill,partition", "new k8s shop --nemesis all"), ("--nemesis",)),
     "new examples": ShortHelp(("new examples",)),
-    "cluster": ShortHelp(
-        (
-            "cluster up --name staging --version v8.5.8",
-            "run bank --cluster docker:staging",
-            "cluster down staging",
-        )
-    ),
+    "cluster": ShortHelp((
+        "cluster up --name staging --version v8.5.8",
+        "run bank --cluster docker:staging",
+        "cluster down staging",
+    )),
     "cluster up": ShortHelp(
         ("cluster up --version v8.5.8", "cluster up --name small --pd 1 --kv 1"),
         ("--name", "--version", "--topology", "--pd", "--kv", "--kv-config"),
@@ -215,4 +213,4 @@ SHORT_HELP: Final = {
         ("convert runs/latest history.edn", "convert history.edn history.jsonl.gz"),
         ("--columns",),
     ),
-}
+})

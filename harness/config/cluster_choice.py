@@ -51,11 +51,11 @@ class ClusterChoice:
         return self.kind == "k8s"
 
 
-_BY_NAME: Final = {
+_BY_NAME: Final = frozendict({
     SIMULATED: ClusterChoice("sim", "a simulated cluster", owned=True, simulated=True),
     NEW_IN_DOCKER: ClusterChoice("docker", "a cluster in Docker", owned=True, new_servers=True, real_tikv=True),
     NO_CLUSTER: ClusterChoice("none"),
-}
+})
 
 
 def parse_cluster(text: str) -> ClusterChoice:

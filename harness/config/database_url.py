@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import UsageError
 POSTGRESQL: Final = "postgresql"
 MYSQL: Final = "mysql"
 DATABASE_URLS: Final = "postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE"
-_PROTOCOLS: Final = {"postgresql": POSTGRESQL, "postgres": POSTGRESQL, "mysql": MYSQL, "mariadb": MYSQL}
+_PROTOCOLS: Final = frozendict({"postgresql": POSTGRESQL, "postgres": POSTGRESQL, "mysql": MYSQL, "mariadb": MYSQL})
 _PASSWORD_PARAMETER: Final = re.compile(r"(?<=[?&])(?:password|passwd|pass|pwd)=([^&]*)&?", re.IGNORECASE)
 _SECRET: Final = re.compile(r"pass(?!file)|pwd|secret|token|credential|api_?key", re.IGNORECASE)
 _PARAMETER: Final = re.compile(r"[?&]([\w.-]+)=")

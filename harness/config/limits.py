@@ -17,12 +17,12 @@ Verdict = Literal["holds", "broken", "unknown"]
 WORST_FIRST: Final = ("broken", "unknown", "holds")
 
 _FORM: Final = re.compile(r"(?:([\w-]+) *: *)?([\w-]+) *([<>])(=?) *(\S+)")
-_BOUNDS: Final = {  # by unit: how a bound is written, and an example
+_BOUNDS: Final = frozendict({  # by unit: how a bound is written, and an example
     "transfers": (r"[0-9]{1,15}", "a number of transfers, such as 10"),
     "seconds": (r"[0-9.].*[a-z]", "a time with its unit, such as 30s or 200ms"),
     "share": (r"(100|[0-9]{1,2}(\.[0-9]+)?)%", "a percentage, such as 5%"),
     "rate": (r"[0-9]{1,15}(\.[0-9]+)?", "a number of operations in a second, such as 50"),
-}
+})
 _DIGITS: Final = 12  # 7 % is not exactly 7 / 100
 
 

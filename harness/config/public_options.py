@@ -13,11 +13,11 @@ from quorumquake.harness.core.credentials import REMOVED, is_secret_name, public
 
 MAPPING: Final = "mapping"  # the option of the workload http that has the content of that file
 _OF_WORKLOAD: Final = ("workload-opt", "workload-options")
-_PUBLIC_FORMS: Final[dict[str, Callable[[str], str]]] = {
+_PUBLIC_FORMS: Final[frozendict[str, Callable[[str], str]]] = frozendict({
     "target": public_url,
     "trace-url": partial(public_url, user=""),  # the link still works, because a browser asks for the password
     "driver": public_command,
-}
+})
 
 
 def public_value(name: str, value: Any, harmless: Collection[str] = ()) -> Any:

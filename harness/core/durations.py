@@ -8,7 +8,7 @@ from typing import Final
 
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 
-_UNITS: Final = {
+_UNITS: Final = frozendict({
     "ns": 1,
     "us": MICROSECOND,
     "\N{MICRO SIGN}s": MICROSECOND,
@@ -17,7 +17,7 @@ _UNITS: Final = {
     "m": 60 * SECOND,
     "h": 3600 * SECOND,
     "d": 86_400 * SECOND,
-}
+})
 _NUMBER: Final = r"\+?(?:\d{1,30}(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d\d?)?"
 _PART: Final = re.compile(rf"\s*({_NUMBER})\s*({'|'.join(_UNITS)})")
 

@@ -11,7 +11,7 @@ lazy import chardet
 UTF_8: Final = "UTF-8"
 UTF_16: Final = "UTF-16"
 WINDOWS_1252: Final = "Windows-1252"
-_NAMES: Final = {
+_NAMES: Final = frozendict({
     "ascii": UTF_8,
     "utf-8": UTF_8,
     "utf-8-sig": UTF_8,
@@ -19,7 +19,7 @@ _NAMES: Final = {
     "utf-16-le": UTF_16,
     "utf-16-be": UTF_16,
     "cp1252": WINDOWS_1252,
-}
+})
 
 
 class Decoded(NamedTuple):

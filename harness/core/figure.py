@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 from numpy.typing import ArrayLike
 
-PERCENTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
+PERCENTILES: Final = frozendict({"p50": 0.5, "p95": 0.95, "p99": 0.99})
 
 
 class Figure(msgspec.Struct, frozen=True):

@@ -28,7 +28,7 @@ class State(NamedTuple):
 LOG_BEHIND: Final = "log-behind"
 LEADERS_LEFT: Final = "leaders-left"
 EVICTED: Final = "evicted"
-STATES: Final = {
+STATES: Final = frozendict({
     LOG_BEHIND: State(60, "the log of {} is behind"),
     LEADERS_LEFT: State(90, "the leaders have left {}"),
     EVICTED: State(180, "PD has evicted {}"),
@@ -36,7 +36,7 @@ STATES: Final = {
         name: State(300, f"DR Auto-Sync is in the state {name}")
         for name in ("sync", "async", "async_wait", "sync_recover")
     },
-}
+})
 
 
 class Wait(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -38,7 +38,7 @@ from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 ADDED: Final = tuple(row.name for row in TABLE if row.in_deep)  # to the nemeses of ``all``, in Docker
 # With 8 accounts, the clients mostly wait for each other's locks, and one delayed request stops them all.
-_WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
+_WIDER_WORKLOADS: Final = frozendict({"bank": {"accounts": 40, "total": 4000}})
 _TICKS_MS: Final = (200, 200, 200, 600)  # a restart fits into the long one's lease, but its elections take much time
 _LONG_TICKS_FROM_NS: Final = 180 * SECOND  # a shorter run has no time for slow elections
 _MODES: Final = ("locks", "commit", "read-from")

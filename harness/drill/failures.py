@@ -44,7 +44,7 @@ _BASELINE_S: Final = (10, 30)  # the shortest, for a short --failure-time, and t
 # These only serve to estimate the length of a drill.
 _RECOVERY_S: Final = 20
 _SLOW_SCORE_S: Final = 75  # for the score of an evicted store to fall
-_RESTART_S: Final = {"simulated": 4, "real": 25}  # for each server
+_RESTART_S: Final = frozendict({"simulated": 4, "real": 25})  # for each server
 _DISASTER_S: Final = 150
 
 

@@ -19,7 +19,7 @@ from quorumquake.reports.campaigns.conclusion import Conclusion
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.terminal.console import say
 
-_KEYS: Final = {name: DRILL[name] for name in ("only", "repeat", "versus", "judge")} | LOAD_OF_DRILL
+_KEYS: Final = frozendict({name: DRILL[name] for name in ("only", "repeat", "versus", "judge")}) | LOAD_OF_DRILL
 _OTHER_KEYS: Final = ("limits", "scenario")
 _UPGRADE: Final = "upgrade"
 

@@ -25,7 +25,7 @@ class _Judged(NamedTuple):
 class DrillLimit(Limit):
     """An upper bound for a column. Without a ``failure``, it is for all failures."""
 
-    UNITS: ClassVar[Mapping[str, Unit]] = {name: column.unit for name, column in COLUMNS.items()}
+    UNITS: ClassVar[Mapping[str, Unit]] = frozendict({name: column.unit for name, column in COLUMNS.items()})
     EXAMPLE = "down < 30s"
 
     def judge(self, repeats: Sequence[Repeat], rows: Sequence[FailureSummary], named: Sequence[str]) -> LimitOutcome:

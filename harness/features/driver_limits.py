@@ -14,7 +14,7 @@ from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.modes import MIXED_COMMITS, PLAIN
 from quorumquake.workloads.parts.registry import Traits, make_workload, traits_of
 
-_MIXED: Final = {"locks": get_args(Locks), "commit": MIXED_COMMITS, "read-from": get_args(ReadFrom)}
+_MIXED: Final = frozendict({"locks": get_args(Locks), "commit": MIXED_COMMITS, "read-from": get_args(ReadFrom)})
 
 
 class DriverLimits(Feature):

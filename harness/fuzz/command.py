@@ -35,9 +35,9 @@ from quorumquake.reports.fuzz.views import fuzz_facts, fuzz_text, outcomes_of
 from quorumquake.reports.terminal.console import as_json, say, show
 
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
-_DEFAULTS: Final = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
-_SMALLEST: Final = {"pd": 1, "kv": 1}  # replicas only slow single requests down
-_LANES: Final = {"concurrency": 16}  # for single requests: a few programs send while the others wait for PD
+_DEFAULTS: Final = frozendict({"cluster": "docker", "time-limit": 600.0, "concurrency": 6})
+_SMALLEST: Final = frozendict({"pd": 1, "kv": 1})  # replicas only slow single requests down
+_LANES: Final = frozendict({"concurrency": 16})  # for single requests: a few programs send while the others wait for PD
 
 
 def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:

@@ -18,7 +18,7 @@ from quorumquake.harness.records.fuzz.steps import AIMED_FAULTS, COMMITS, LOCKS,
 Fails = Callable[[Program], bool]
 
 # For each key that is absent at first, the key of its region that has a value, so that no transaction has to create it.
-_PRESENT_NEIGHBOUR: Final = {"b": "a", "d": "c"}
+_PRESENT_NEIGHBOUR: Final = frozendict({"b": "a", "d": "c"})
 
 
 class _Edit(NamedTuple):

@@ -48,9 +48,12 @@ class FuzzWeights(NamedTuple):
     # Only a pessimistic transaction has all kinds of locks, so they make up half of its calls.
     pessimistic_calls: tuple[str, ...] = weighted({WRITES: 1, "put": 2, "read": 2, LOCKS: 2})
     # Scans with an open end are rare, because they also pass over the keys of other programs.
-    read_calls: tuple[str, ...] = weighted(
-        {"get": 16, "batch-get": 8, ("scan", "reverse-scan"): 4, ("open-scan", "open-reverse-scan"): 1}
-    )
+    read_calls: tuple[str, ...] = weighted({
+        "get": 16,
+        "batch-get": 8,
+        ("scan", "reverse-scan"): 4,
+        ("open-scan", "open-reverse-scan"): 1,
+    })
     # Reads inside and outside of transactions prefer the leader, as applications do.
     txn_read_modes: tuple[str, ...] = weighted({DEFAULT_MODE: 2, "follower": 1})
     snapshot_read_modes: tuple[str, ...] = weighted({SOURCES: 1, DEFAULT_MODE: 3, "highest": 1})

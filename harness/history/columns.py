@@ -28,7 +28,7 @@ CHUNK_BYTES: Final = 4 << 20  # of history in one chunk; limits the memory for l
 TYPES: Final = (INVOKE, OK, FAIL, INFO)  # the code of a type is its position
 INVOKE_CODE, OK_CODE, FAIL_CODE, INFO_CODE = range(4)
 UNCOUNTED_FLAG: Final = 1 << 11  # in the field ``flags`` of any encoder: the operation counts in no figure
-TYPE_CODES: Final = {name: code for code, name in enumerate(TYPES)}
+TYPE_CODES: Final = frozendict({name: code for code, name in enumerate(TYPES)})
 NEMESIS_CODE: Final = -1  # in the column ``process``
 
 _MAGIC: Final = b"QQCOLS1\n"

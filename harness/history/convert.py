@@ -35,7 +35,7 @@ def json_line(op: Op) -> bytes:
     return msgspec.json.encode(op) + b"\n"
 
 
-_WRITERS: Final[dict[str, Callable[[Op], bytes]]] = {".jsonl": json_line, ".edn": edn_line}
+_WRITERS: Final[frozendict[str, Callable[[Op], bytes]]] = frozendict({".jsonl": json_line, ".edn": edn_line})
 
 
 def convert(source: Source, target: str, columns: Mapping[str, str] | None = None) -> None:

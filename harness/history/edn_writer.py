@@ -9,16 +9,14 @@ from quorumquake.harness.history.format import FIELDS
 MICRO_OPERATIONS: Final = frozenset(("append", "r", "w"))
 _KEYWORD: Final = re.compile(r"[A-Za-z][A-Za-z0-9_*!?-]*+(?:/[A-Za-z][A-Za-z0-9_*!?-]*+)?")
 _WHOLE: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
-_ESCAPES: Final = str.maketrans(
-    {
-        **{chr(code): f"\\u{code:04x}" for code in (*range(32), 127)},
-        "\n": "\\n",
-        "\r": "\\r",
-        "\t": "\\t",
-        '"': '\\"',
-        "\\": "\\\\",
-    }
-)
+_ESCAPES: Final = str.maketrans({
+    **{chr(code): f"\\u{code:04x}" for code in (*range(32), 127)},
+    "\n": "\\n",
+    "\r": "\\r",
+    "\t": "\\t",
+    '"': '\\"',
+    "\\": "\\\\",
+})
 
 
 def edn_line(op: Op) -> bytes:

@@ -45,7 +45,7 @@ class KindRow(NamedTuple):
     name: str
     module: str
     sentence: str
-    variants: Mapping[str, str] = {}
+    variants: Mapping[str, str] = frozendict()
     is_grave: bool = False
     hits_whole_store: bool = False
     disk: Literal["", "loses-power", "hangs", "fills", "damages"] = ""
@@ -93,5 +93,5 @@ class NemesisRow(NamedTuple):
     precedes_outage: bool = False
     in_guarantees: bool = False
     setup: tuple[Setup, ...] = ()
-    rules_out: Mapping[str, str] = {}
+    rules_out: Mapping[str, str] = frozendict()
     needs_full_length: bool = False

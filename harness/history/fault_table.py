@@ -191,14 +191,14 @@ TABLE: Final = (
     ], is_explored=False),
 )  # fmt: skip
 
-_NEMESES: Final = {row.name: row for row in TABLE}
+_NEMESES: Final = frozendict({row.name: row for row in TABLE})
 OUTAGE_KINDS: Final = tuple(kind.name for kind in _NEMESES[OUTAGE].kinds)
-_SITE_CUTS: Final = {
+_SITE_CUTS: Final = frozendict({
     "one store": "{nodes} {was} cut off from one of the other stores {when}",
     "stores": "{nodes} {was} cut off from the other stores {when}",
     "others": "The links between the two sides that begin or end at PD were cut {when}",
-}
-_KINDS: Final = {kind.name: kind for row in TABLE for kind in row.kinds} | {
+})
+_KINDS: Final = frozendict({kind.name: kind for row in TABLE for kind in row.kinds}) | {
     UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}"),  # a history records its steps like faults
     STORM: KindRow(STORM, "", "Each range changed under its own faults of Raft messages {span}"),
     DISASTER: KindRow(DISASTER, "", "{nodes} {was} lost {start}", is_grave=True),

@@ -132,7 +132,7 @@ def history_error(source: Source, at: int, reason: str, kind: str = "") -> Usage
 _MISSING: Final = re.compile(r"Object missing required field `(\w+)`")
 _OTHER: Final = re.compile(r"Expected `([^`]+)`, got `([^`]+)`(?: - at `\$\.?([^`]*)`)?")
 _CHOICE: Final = re.compile(r"Invalid enum value (.+) - at `\$\.?([^`]*)`")
-_JSON_TYPES: Final = {
+_JSON_TYPES: Final = frozendict({
     "int": "an integer",
     "float": "a fraction",
     "str": "a string",
@@ -140,7 +140,7 @@ _JSON_TYPES: Final = {
     "array": "a list",
     "object": "a map",
     "null": "nil",
-}
+})
 
 
 def _describe_error(error: msgspec.ValidationError) -> str:

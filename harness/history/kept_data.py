@@ -14,7 +14,7 @@ from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.harness.system.memory import GB, MB, amount
 
 MOST_BYTES: Final = GB  # of all archives together
-IMAGE_OPTIONS: Final = {"pd": "pd-image", "tikv": "kv-image"}
+IMAGE_OPTIONS: Final = frozendict({"pd": "pd-image", "tikv": "kv-image"})
 
 
 class KeptNode(msgspec.Struct, frozen=True):

@@ -11,12 +11,12 @@ from quorumquake.harness.history.trace_file import DAMAGE, DROP_REASONS
 
 MOST_GAPS: Final = 10  # that get a sentence of their own
 
-_LOSSES: Final = {  # by the words of the relay
+_LOSSES: Final = frozendict({  # by the words of the relay
     "size": DROP_REASONS["size"],
     "disk": "the disk was nearly full, or a write failed",
     "queue": "they came faster than the relay could write them",
     "unreadable": "the relay could not read them",
-}
+})
 _DAMAGED: Final = "its file is damaged or cannot be read"
 _REMOVED: Final = "that part was removed, as long runs do with older epochs"
 _NO_RECORD: Final = "This run has no record of the messages between its stores."

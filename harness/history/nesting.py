@@ -16,7 +16,7 @@ _NO_DELIMITERS: Final = bytes(set(range(256)) - set(b'[]{}"'))
 
 # What delimits values: brackets change the depth, and a quotation mark begins or ends a string.
 _QUOTE: Final = 2
-_CODES: Final = {"{": 1, "[": 1, "}": -1, "]": -1, '"': _QUOTE}
+_CODES: Final = frozendict({"{": 1, "[": 1, "}": -1, "]": -1, '"': _QUOTE})
 _DELIMITERS: Final = np.array([_CODES.get(chr(byte), 0) for byte in range(256)], np.int8).tobytes()
 
 

@@ -16,15 +16,15 @@ from quorumquake.harness.core.op import READ, READBACK, REQUEST_FAULTS, STALE_RE
 REQUEST_ROUND: Final = "requests"  # the kind of fault
 Note = tuple[str, str, str, int]  # the fault, the request, the key and the milliseconds
 
-_SENTENCES: Final = {
+_SENTENCES: Final = frozendict({
     "delayed": "its {request} arrived {ms:,} ms late",
     "lost": "the answer to its {request} was lost",
     "late": "its {request} timed out, and arrived {ms:,} ms later",
     "abandoned": "its client died before its {request}",
     "brief-lock": "its locks had a lifetime of {ms:,} ms",
     "former-leader": "a former leader answered its {request}",
-}
-_REQUESTS: Final = {"status-check": "check of the lock", "resolution": "resolution of the lock"}
+})
+_REQUESTS: Final = frozendict({"status-check": "check of the lock", "resolution": "resolution of the lock"})
 _ACCOUNT: Final = re.compile(r"(\d{8})(?:/\d+/)?")  # with the suffix of an epoch
 _REGION: Final = re.compile(r"^\d/")
 

@@ -22,11 +22,11 @@ MARKER: Final = b"\xc1qqtrace1"  # precedes each block, so that a torn block cos
 FILE_BYTES: Final = 128 << 20  # a file of this size takes no further requests
 PAGE_BYTES: Final = 256 << 10  # a buffer has pages of this size, and a block has the requests of one page at most
 PAGES: Final = 4
-DROP_REASONS: Final = {  # in the order of their counters, which follow the pages
+DROP_REASONS: Final = frozendict({  # in the order of their counters, which follow the pages
     "sender": "their transactions had sent too many",
     "size": "its file had reached the size limit",
     "disk": "the disk was nearly full or too slow",
-}
+})
 DAMAGE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, zlib.error, struct.error)
 
 _LENGTH: Final = struct.Struct("<I")

@@ -13,7 +13,7 @@ from quorumquake.harness.live.writes import RecentWrites
 from quorumquake.harness.records.borders import BorderChange
 from quorumquake.harness.records.live import WINDOW_S, Load
 
-_OUTCOMES: Final = {OK: "ok", FAIL: "failed", INFO: "info"}
+_OUTCOMES: Final = frozendict({OK: "ok", FAIL: "failed", INFO: "info"})
 
 
 @dataclass(slots=True)

@@ -17,7 +17,7 @@ RECENT_S: Final = 15  # a usual interval between two scrapes
 
 _PREFIX: Final = "quorumquake_"
 _COUNTERS: Final = ("operations",)
-_HELP: Final = {
+_HELP: Final = frozendict({
     "snapshot_timestamp_seconds": "When the run last wrote these figures.",
     "elapsed_seconds": "The time on the clock of the history.",
     "checked_seconds": "The streaming checker has judged the history up to this time.",
@@ -31,7 +31,7 @@ _HELP: Final = {
     "server_evicted": "1 while PD keeps leaders away from a store, because it was slow.",
     "regions_without_writes": "The regions of the workload whose latest writes only failed or waited.",
     "anomalies": "The anomalies that were seen during the run. The final check may find more.",
-}
+})
 
 type Figure = tuple[str, dict[str, str], float | None]  # a key of ``_HELP``, the labels, and the value
 

@@ -24,7 +24,7 @@ from quorumquake.reports.index.rows import run_row
 MOST_EARLIER: Final = 30
 _MOST_LIMITS: Final = 3
 _PATH: Final = 4096  # characters
-_VERDICTS: Final[dict[str, Literal["valid", "invalid"]]] = {"valid": "valid", "anomaly": "invalid"}
+_VERDICTS: Final[frozendict[str, Literal["valid", "invalid"]]] = frozendict({"valid": "valid", "anomaly": "invalid"})
 
 
 class Board:

@@ -34,13 +34,13 @@ LARGEST_BODY: Final = 1 << 16  # bytes
 
 _LOOPBACK: Final = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:[0-9]{1,5})?")  # `ssh -L` may use any port
 _POLICY: Final = "Content-Security-Policy"
-_ALWAYS: Final = {
+_ALWAYS: Final = frozendict({
     _POLICY: "frame-ancestors 'none'",  # a second policy only adds limits
     "X-Frame-Options": "DENY",
     "X-Content-Type-Options": "nosniff",
     "Cache-Control": "no-store",
     "Referrer-Policy": "same-origin",  # with no-referrer, a browser may send the origin as null
-}
+})
 # Without allow-same-origin, a report has an origin of its own, and so cannot read the token of the page.
 _SANDBOX: Final = "sandbox allow-scripts allow-downloads allow-popups; connect-src 'none'"
 _ONLY_WATCHES: Final = Answer("refused", "This page only watches. `quorumquake lab` takes orders.")

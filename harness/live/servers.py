@@ -23,8 +23,12 @@ from quorumquake.reports.servers.series import MEASURES
 RUNNING: Final = "running"
 _KV: Final = "kv"
 _SILENT: Final = ("Disconnected", "Down")
-_UNITS: Final = {"busy": "share", "leaders": "regions", "lag": "entries", "cpu": "cores", "memory": "bytes"}
-_EVENTS: Final = {"pd-leader": "{} leads PD", "evicted": "PD evicts {} as slow", "readmitted": "PD readmits {}"}
+_UNITS: Final = frozendict({"busy": "share", "leaders": "regions", "lag": "entries", "cpu": "cores", "memory": "bytes"})
+_EVENTS: Final = frozendict({
+    "pd-leader": "{} leads PD",
+    "evicted": "PD evicts {} as slow",
+    "readmitted": "PD readmits {}",
+})
 _MOST_MARKS: Final = 150  # of elections, and of all other kinds
 _MOST_NODES: Final = 200
 _MOST_POINTS: Final = 5000  # of all series together

@@ -39,7 +39,7 @@ class Holding(NamedTuple):
     follows_regions: bool = False
 
 
-HOLDINGS: Final = {
+HOLDINGS: Final = frozendict({
     SNAPSHOTS: Holding("leaked-snapshots", "snapshots of RocksDB"),
     WAITING_LOCKS: Holding("leaked-requests", "requests that wait for a lock"),
     COMMANDS: Holding("leaked-requests", "commands in the scheduler"),
@@ -50,7 +50,7 @@ HOLDINGS: Final = {
     IMPORT_FILES: Holding("leaked-files", "obsolete files of imports", follows_regions=True),
     REPLICAS: Holding("leaked-replicas", "removed replicas", follows_regions=True),
     RANGES: Holding("leaked-replicas", "key ranges of destroyed replicas", follows_regions=True),
-}
+})
 
 
 class Idle(msgspec.Struct, frozen=True, tag="idle"):

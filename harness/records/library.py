@@ -25,7 +25,7 @@ Harm = Literal[
 
 # These breaches concern only the reads of their transaction, which then fail.
 BREACHES_OF_READS: Final = ("stale-start", "ignored-lock")
-_HARMS: Final[dict[str, Harm]] = {
+_HARMS: Final[frozendict[str, Harm]] = frozendict({
     **dict.fromkeys(BREACHES_OF_READS, "none"),
     "unsafe-rollback": "undone",
     "unfounded-rollback": "undone",
@@ -36,7 +36,7 @@ _HARMS: Final[dict[str, Harm]] = {
     "lost-lock": "torn",
     "dropped-write": "torn",
     "dropped-check": "torn",
-}
+})
 
 ENOUGH_TRIES: Final = 3  # a call that was cut short must have met a lock this often, or it had no fair chance
 

@@ -19,10 +19,10 @@ VERSIONS_COLLECTED: Final = "versions-collected"
 LOCKS_RESOLVED: Final = "locks-resolved"
 ENGINE_READS: Final = "engine-reads"  # is not among ``ROWS``, and has a count only if the in-memory engine has served
 # Likewise, the count of each of ``--small-limits`` that a store counts. The other limits change how it works anyway.
-LIMITS_MET: Final[Mapping[str, str]] = {
+LIMITS_MET: Final[Mapping[str, str]] = frozendict({
     name: f"met-{name}"
     for name in ("memory-locks", "write-queue", "bandwidth", "compactions", "load-splits", "raft-cache")
-}
+})
 
 ROWS: Final = (
     ELECTIONS,

@@ -18,7 +18,10 @@ from quorumquake.harness.records.shipped import ShippedFinding, is_before, numbe
 Server = Literal["TiKV", "PD"]
 
 _LIST: Final = Path(__file__).parents[2] / "checkers" / "shipped" / "release_bugs.toml"
-_TRACKERS: Final = {"TiKV": "https://github.com/tikv/tikv/issues/", "PD": "https://github.com/tikv/pd/issues/"}
+_TRACKERS: Final = frozendict({
+    "TiKV": "https://github.com/tikv/tikv/issues/",
+    "PD": "https://github.com/tikv/pd/issues/",
+})
 _GRAVEST_FIRST: Final = ("lost data", "lost write", "wrong data", "wrong read", "crash")
 
 

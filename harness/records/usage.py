@@ -7,7 +7,7 @@ import msgspec
 from quorumquake.harness.core.text import size
 
 # The fields of ``Usage`` in words.
-MEASURES: Final = {"memory": "memory", "threads": "threads", "files": "open files", "disk": "disk space"}
+MEASURES: Final = frozendict({"memory": "memory", "threads": "threads", "files": "open files", "disk": "disk space"})
 IN_BYTES: Final = ("memory", "disk")
 
 

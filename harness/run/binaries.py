@@ -18,7 +18,7 @@ from quorumquake.harness.history.kept_data import IMAGE_OPTIONS
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.reports.terminal.console import say
 
-_BINARY_OPTIONS: Final = {"pd": "pd-binary", "tikv": "kv-binary"}
+_BINARY_OPTIONS: Final = frozendict({"pd": "pd-binary", "tikv": "kv-binary"})
 
 
 def with_images(typed: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:

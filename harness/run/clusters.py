@@ -58,12 +58,12 @@ _NO_SERVICE: Final = Capability(available=False, reason="it needs a service abov
 _NO_CLIENT_GO: Final = Capability(
     False, "it needs a real TiKV that the run creates: use --cluster docker with client-go"
 )
-_UNLISTED: Final = {
+_UNLISTED: Final = frozendict({
     RELAY_RAFT: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker"),
     RAW_KEYS: Capability(available=False, reason="it needs a real TiKV, such as --cluster docker"),
     READ_TABLES: _NO_CLIENT_GO,
     READ_WEAKLY: _NO_CLIENT_GO,
-}
+})
 
 
 class ClusterOffer(NamedTuple):

@@ -58,16 +58,16 @@ _NOT_IN_FILE: Final = (
     "no-keep-data",
     *RESERVED,
 )
-_OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
+_OPTIONS: Final = frozendict({name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE})
 # A run without these would not test what is asked.
 _REQUIRED: Final = ("backups", "record-messages", "upgrade-to", "two-sites", "placement-rules", "pd-priorities")
 _OF_FILES: Final = ("topology", "kv-config", "pd-config", "placement-rules", "pd-priorities")
-_MODES: Final = {
+_MODES: Final = frozendict({
     "locks": choice(*get_args(Locks)),
     "commit": choice(*MIXED_COMMITS),
     "read_from": choice(*get_args(ReadFrom)),
     "staleness_ms": whole_number(0),
-}
+})
 _OPTIONAL_COMMITS: Final = "optional-commits"  # stands for ``RunSpec.added_commits``
 # The keys besides the options.
 _KEYS: Final = (
@@ -115,7 +115,7 @@ class Scenario(msgspec.Struct, frozen=True):
     notes: tuple[str, ...] = ()
     title: str = ""
     scaled: bool = False
-    written: Mapping[str, Any] = {}
+    written: Mapping[str, Any] = frozendict()
     comments: tuple[str, ...] = ()
 
 

@@ -13,11 +13,11 @@ from quorumquake.harness.config.options import ACCESS, CERTIFICATES, HOSTS, KUBE
 from quorumquake.harness.core.errors import UsageError
 lazy from quorumquake.harness.run.servers import with_topology_read
 
-_KNOWN_BUGS: Final = {name: RUN[name] for name in ("known", "only-new")}
+_KNOWN_BUGS: Final = frozendict({name: RUN[name] for name in ("known", "only-new")})
 _PLACEMENT: Final = ("zones", "round-trips", "client-zone")
 _CLUSTER: Final = ("cluster", "api-version", "isolation", "reader", "nodes", "latency", *_PLACEMENT)
 SHARED: Final = (
-    {name: RUN[name] for name in _CLUSTER}
+    frozendict({name: RUN[name] for name in _CLUSTER})
     | {name: option for name, option in SERVERS.items() if name not in ("small-limits", "disks")}  # these are faults
     | ACCESS
     | HOSTS

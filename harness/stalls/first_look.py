@@ -24,7 +24,7 @@ from quorumquake.harness.system.aio import all_of
 _GRACE_NS: Final = 6 * SWEEP_NS  # in which a probe may still pass although the cluster promises nothing
 _NO_STATE: Final = "a server does not reveal its state"
 _HAS_ENDED: Final = "a server has ended"
-_NAMES: Final = {"timestamps": "timestamp of PD", **WITHOUT_WRITE}
+_NAMES: Final = frozendict({"timestamps": "timestamp of PD", **WITHOUT_WRITE})
 
 
 @dataclass

@@ -12,13 +12,11 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format, Step
 from quorumquake.harness.stored.sentences import doubts_in, facts_of_anomaly
 
-_FAILURE_KINDS: Final = frozendict(
-    {
-        "the run ended before its time limit": "early-stop",
-        "the run gave up its final reads": "early-stop",
-        "these faults could not be undone": "faults-left",
-    }
-)
+_FAILURE_KINDS: Final = frozendict({
+    "the run ended before its time limit": "early-stop",
+    "the run gave up its final reads": "early-stop",
+    "these faults could not be undone": "faults-left",
+})
 
 
 def _add_facts(results: Content) -> None:

@@ -6,11 +6,11 @@ from quorumquake.harness.stored.formats import Content, Format, Step
 from quorumquake.harness.system.version_numbers import version_numbers
 
 _FORMER_HEADER: Final = b"# Repeat this run: quorumquake run --scenario FILE"  # up to 0.7.0
-_AMOUNTS: Final = {
+_AMOUNTS: Final = frozendict({
     "network": ("loss_ppm", "delay_ms", "duplicate_ppm", "kbit"),
     "clock-skew": ("offsets_ms",),
     "clock-drift": ("ppm",),
-}
+})
 
 
 def name_other_side(plan: Content) -> None:

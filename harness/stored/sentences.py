@@ -29,7 +29,11 @@ _COLD_KEY: Final = re.compile(r"cold key (\d{1,18})")
 _TRANSACTION: Final = re.compile(r"\btransaction (\d{1,19})\b")
 _INDEX: Final = re.compile(r"(?<!applied )\bindex (\d{1,12})\b")
 _STUCK_CALL: Final = re.compile(r"The store did not complete (\w+),")
-_OWED: Final = {"a later write": "marker", "its resolved timestamp": "resolved", "its region had changed": "ended"}
+_OWED: Final = frozendict({
+    "a later write": "marker",
+    "its resolved timestamp": "resolved",
+    "its region had changed": "ended",
+})
 _PLACE: Final = re.compile(r'\[location=[^]]+\]|"location":"[^"]+"|panicked at \S+\.rs:\d+| at \S+\.go:\d+\.?$')
 
 

@@ -17,7 +17,8 @@ from quorumquake.harness.run.plan import Plan, plan_run
 
 _THEME: Final = "drawn programs"
 _REPLICAS: Final = (3, 5)  # in turn; three are faster, but only five commit while two of them lag
-_LIGHT: Final = {"tick-ms": QUICK_TICK_MS, "value-size": "none", "change-feed": False}  # the programs need the cores
+# The programs need the cores.
+_LIGHT: Final = frozendict({"tick-ms": QUICK_TICK_MS, "value-size": "none", "change-feed": False})
 _DEADLY: Final = ("kill", "store-power-loss")  # a round has one of them
 _HOLDING: Final = ("slow-threads", "failpoints")
 

@@ -30,7 +30,7 @@ from quorumquake.harness.test_driver.suite import TESTS, TRANSACTIONS, ContractS
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.test_driver.views import contract_text
 
-_SINCE: Final = {**MODES_SINCE, "fair": FAIR_LOCKS_SINCE}  # the first release of TiKV with each capability
+_SINCE: Final = frozendict({**MODES_SINCE, "fair": FAIR_LOCKS_SINCE})  # the first release of TiKV with each capability
 
 
 def try_driver(typed: Mapping[str, Any]) -> ExitCode:

@@ -11,7 +11,7 @@ Message = dict[str, Any]
 
 _NUMBERS: Final = ("id", "version", "ts", "start_ts", "commit_ts", "for_update_ts")
 # The types of ``Reply`` in the words of that page.
-_TYPES: Final = {
+_TYPES: Final = frozendict({
     **dict.fromkeys(_NUMBERS, "an unsigned integer"),
     **dict.fromkeys(("library", "library_version", "error", "message"), "a str"),
     "can": "a list of str",
@@ -19,7 +19,7 @@ _TYPES: Final = {
     "values": "a list of bin or nil",
     "swapped": "true or false",
     "committed_by": "a commit mode",
-}
+})
 _SHOWN_BYTES: Final = 48
 _SHOWN_CHARACTERS: Final = 300
 _SHOWN_ITEMS: Final = 12

@@ -42,7 +42,7 @@ _PLOTS_OF_FIVE: Final = by_weight({
     "reconnect; lose SOURCE to VICTIM append; wait; MERGE": 5,
 })  # fmt: skip
 # Each use of these words is drawn again.
-_WORDS: Final = {
+_WORDS: Final = frozendict({
     "FAULT": ("ACTION PARTS to VICTIM INCOMING", "ACTION PARTS at VICTIM", "ACTION PARTS from VICTIM"),
     "ACTION": ("lose", "hold"),
     "PARTS": ("abc", "abc", "SOURCE", "TARGET"),
@@ -58,7 +58,7 @@ _WORDS: Final = {
         "move PARTS VICTIM SPARE", "swap PARTS VICTIM SPARE", "move PARTS 1 SPARE",
     ),
     "ANY": ("CHANGE", "CHANGE", "CHANGE", "FAULT", "reconnect", "deliver"),
-}  # fmt: skip
+})  # fmt: skip
 _PLACES: Final = (("a", "b", "b"), ("b", "a", "b"), ("b", "c", "c"), ("c", "b", "c"))
 _VARIED_ONE_IN: Final = 16  # steps is dropped; as many get a random step before them, or swap with the next
 

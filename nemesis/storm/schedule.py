@@ -18,11 +18,11 @@ from quorumquake.nemesis.thread_faults import SlowThreads
 _DEADLY: Final = (Kill.kind, PowerLoss.kind, StorePowerLoss.kind, FailpointPanic.kind)
 _HOLDING: Final = (SlowThreads.kind, FailpointDelay.kind)
 # The pools that a hold stops, and the failpoints that all their threads pass.
-_POINTS: Final = {
+_POINTS: Final = frozendict({
     "apply": ["on_handle_apply"],
     "log-writer": ["raft_between_save"],  # a store that dies here has written only one of its two engines
     "snapshots": ["region_apply_snap", "snapshot_enter_do_build"],
-}
+})
 _POOLS: Final = ("apply", *_POINTS)
 _EVERY_S: Final = 10
 _DEATH_ONE_IN: Final = 5  # of these turns; a restart keeps most ranges from merging for many seconds

@@ -11,13 +11,13 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.figures.lag import lag_figure
 
-_ROWS: Final = {
+_ROWS: Final = frozendict({
     "full backup": "full backups",
     "increment": "incremental backups",
     "checksum": "checksums of the coprocessor",
     "restore": "restores, on each replica",
     "ingest": "ingests, on each replica",
-}
+})
 _TEMPLATE: Final = """
 <p>{{ summary }}</p>
 <table class="numeric"><thead><tr><th>compared with the commits</th><th>number</th></tr></thead><tbody>

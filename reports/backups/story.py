@@ -17,13 +17,13 @@ _OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # the prefixes of the names o
 _BEFORE_NS: Final = 25 * SECOND  # two flushes
 _LINES: Final = 40
 _CENTRAL: Final = 8
-_EVENTS: Final = {
+_EVENTS: Final = frozendict({
     "backup stream trigger flush task": "began a flush of the log backup",
     "backup steam do flush fail": "failed to flush",  # spelled as in TiKV
     "log backup flush done": "finished a flush",
     "Notifying the flush result": "announced its checkpoints",
     "Welcome to TiKV": "started",
-}
+})
 
 
 def tell_log_backup(story: Story, anomaly: Anomaly, _history: History, folder: RunFolder | None) -> bool:

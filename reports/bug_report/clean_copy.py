@@ -40,7 +40,9 @@ from quorumquake.reports.shrink.result import SHRUNK
 SHRUNK_SCENARIO: Final = "shrunk.toml"
 
 # These options say how to get into the user's systems, so placeholders replace their values.
-_PLACEHOLDERS: Final = {name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)}
+_PLACEHOLDERS: Final = frozendict({
+    name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)
+})
 _ACCESS_IN_SCENARIO: Final = re.compile(rf"^({'|'.join([*_PLACEHOLDERS, *TRACES])}) *=.*", re.MULTILINE)
 # The fields that stay in the description of a user's cluster, and in the description of each store.
 _PUBLIC_FACTS: Final = ("kind", "client", "pd", "pd_version", "git_hashes", "nodes", "advertised", "stores")

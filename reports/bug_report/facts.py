@@ -23,12 +23,12 @@ from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly,
 _RULE_ONLY: Final = "The recorded messages between the stores break that rule. This proves no harm to a client."
 _KINDS_IN_TITLE: Final = 2  # with more kinds of faults, a title names none
 # The promises that the most common anomalies break.
-PROMISES: Final = {
+PROMISES: Final = frozendict({
     "stale-read": "A read returns the newest value that was committed before its timestamp.",
     "non-linearizable": "Each operation takes effect at one moment between its call and its answer.",
     "lost-update": "Of two transactions that read the same version of a key and write that key, at most one commits.",
     "false-failure": "A transaction has no effect if its commit returns a definite failure.",
-}
+})
 
 
 class Servers(msgspec.Struct):

@@ -26,7 +26,7 @@ from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import setting_of, step_table
 from quorumquake.reports.words.verdicts import describe_anomaly
 
-_PLACEHOLDERS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
+_PLACEHOLDERS: Final = frozendict({f"--{name}": RUN[name].type.metavar for name in CERTIFICATES})
 
 
 def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_cluster: bool) -> IssueFacts:

@@ -38,7 +38,11 @@ LIBRARY_HEADINGS: Final[Headings] = (
     ("expected", "Expected result"),
     ("happened", "Actual result"),
 )
-_LIBRARIES: Final = {"client-go": "tikv/client-go", "client-rust": "tikv/client-rust", "tikv-client": "tikv/client-py"}
+_LIBRARIES: Final = frozendict({
+    "client-go": "tikv/client-go",
+    "client-rust": "tikv/client-rust",
+    "tikv-client": "tikv/client-py",
+})
 _PD_NAME: Final = re.compile(r"pd\d+|.+-pd-[a-z0-9]+")  # of our containers, and of the pods of TiDB Operator
 
 

@@ -133,6 +133,6 @@ def verdict_counts(verdicts: Mapping[str, int], found: Sequence[str] = ()) -> st
     which = f" ({listed([*names[:_NAMED], *more])})" if names else ""
     words = {**_COUNTED, "anomaly": _COUNTED["anomaly"] + which}
     ordered = dict.fromkeys([*words, *verdicts])  # a tally of a later release may have other verdicts
-    return listed(
-        [f"{verdicts[verdict]:,} {words.get(verdict, verdict)}" for verdict in ordered if verdicts.get(verdict)]
-    )
+    return listed([
+        f"{verdicts[verdict]:,} {words.get(verdict, verdict)}" for verdict in ordered if verdicts.get(verdict)
+    ])

@@ -20,7 +20,7 @@ SAME: Final = "no difference"
 MAY_BE_WORSE: Final = "may be worse"
 TOO_FEW: Final = "too few seeds"
 AFTER: Final = "recovery after "  # precedes the kind of fault in the name of a measure
-LABELS: Final = {  # of the measures, in this order; the recoveries follow
+LABELS: Final = frozendict({  # of the measures, in this order; the recoveries follow
     "p50": "latency p50",
     "p95": "latency p95",
     "p99": "latency p99",
@@ -29,9 +29,9 @@ LABELS: Final = {  # of the measures, in this order; the recoveries follow
     THROUGHPUT: THROUGHPUT,
     "unavailable": "time without success",
     WRITES_DOWN: "outage of writes",
-}
+})
 _SHORTEST_S: Final = NOTABLE_NS / SECOND
-_FLOORS: Final = {UNANSWERED: 0.01, "unavailable": _SHORTEST_S, WRITES_DOWN: _SHORTEST_S}
+_FLOORS: Final = frozendict({UNANSWERED: 0.01, "unavailable": _SHORTEST_S, WRITES_DOWN: _SHORTEST_S})
 _FOLD: Final = 10  # a ratio from this size on is written as a factor, a smaller one in percent
 
 

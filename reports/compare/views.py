@@ -42,11 +42,11 @@ INTERVALS: Final = (
     "permits. More runs make it narrower. Latencies cover all planned operations from their planned start; one with "
     ">= rests on operations that gave up or never began."
 )
-_HEADLINES: Final = {ExitCode.VALID: "No regression found", ExitCode.ANOMALY: "B is worse than A"}
-_COST_HEADLINES: Final = {
+_HEADLINES: Final = frozendict({ExitCode.VALID: "No regression found", ExitCode.ANOMALY: "B is worse than A"})
+_COST_HEADLINES: Final = frozendict({
     ExitCode.VALID: "The upgrade costs nothing measurable",
     ExitCode.ANOMALY: "The upgrade has a cost",
-}
+})
 _WIDTHS: Final = (10, 10, 9, 16, 16, 14)  # of the columns of ``COST_HEADS`` on a terminal
 _HEADS: Final = ("median of the runs", "A", "B", "change", "interval", "")
 _USAGE_HEADS: Final = ("stores; decides no verdict", "A", "B")

@@ -67,105 +67,102 @@ def _failed_after(row: Row) -> Figure | None:
 
 
 # By the names that limits use, in the order of the table.
-COLUMNS: Final[Mapping[str, Column]] = frozendict(
-    {
-        "lost": Column(
-            title="lost",
-            term="RPO",
-            unit="transfers",
-            meaning="Payments that the system had confirmed, and that a final audit did not find whole. This is the"
-            " data loss that a recovery point objective (RPO) limits.",
-            in_limit="lost {}",
-            least_difference=5,  # but every loss of B is relevant, unless A has lost transfers too
-            figure=lambda row: row.lost and _exactly(row.lost.count),
-            details=lambda row: exact.transfers_words(row.lost),
-            grows_with_load=True,
-        ),
-        "in-doubt": Column(
-            title="in doubt",
-            unit="transfers",
-            meaning="Payments that got no answer. Some of them were carried out (committed) all the same, so an"
-            " application must look before it sends one again.",
-            in_limit="left {} in doubt",
-            least_difference=5,
-            figure=lambda row: row.in_doubt and _exactly(row.in_doubt.count),
-            details=exact.doubt_words,
-            grows_with_load=True,
-            grows_with_time=True,
-        ),
-        "down": Column(
-            title="writes down",
-            term="RTO",
-            unit="seconds",
-            meaning="The time from the start of the failure until every part of the accounts took payments again, and"
-            " went on doing so. This is the outage that a recovery time objective (RTO) limits. Other accounts may"
-            " have been served meanwhile. In a row with several faults, it is the sum of their outages.",
-            in_limit="stopped writes for {}",
-            least_difference=1,
-            figure=lambda row: _length(row.down),
-            details=lambda row: exact.outage_words(row.down),
-            outage=lambda row: row.down,
-            has_bounds=True,
-        ),
-        "reads-down": Column(
-            title="reads down",
-            unit="seconds",
-            meaning="The same for reading a balance.",
-            in_limit="stopped reads for {}",
-            least_difference=1,
-            figure=lambda row: _length(row.reads_down),
-            details=lambda row: exact.outage_words(row.reads_down),
-            outage=lambda row: row.reads_down,
-            has_bounds=True,
-        ),
-        "failed": Column(
-            title="failed",
-            unit="share",
-            meaning="The share of the payments that were not confirmed, of those due during the failure and its"
-            " outage.",
-            in_limit="made {} of the payments fail",
-            least_difference=0.02,
-            figure=_failed,
-            details=lambda row: exact.failed_words(row.service),
-            has_baseline=True,
-            grows_with_time=True,
-            counts_late_starts=True,
-        ),
-        "slow": Column(
-            title="slow (p99)",
-            unit="seconds",
-            meaning="Of the confirmed payments, 99 in 100 took at most this long from their planned start.",
-            in_limit="had a p99 of {}",
-            least_difference=0.02,
-            figure=lambda row: row.service and _exactly(row.service.p99),
-            details=lambda row: exact.slow_words(row.service),
-            has_baseline=True,
-            grows_with_time=True,
-            counts_late_starts=True,
-        ),
-        "whole-again": Column(
-            title="whole again",
-            unit="seconds",
-            meaning="The time from the repair until every copy of the data was up to date. Until then, a second"
-            " failure can do more harm.",
-            in_limit="took {} until the replicas were whole again",
-            least_difference=2,
-            figure=lambda row: row.whole_again and Figure(row.whole_again.least, row.whole_again.most),
-            details=exact.whole_again_words,
-            has_bounds=True,
-            grows_with_time=True,
-        ),
-        "failed-after": Column(
-            title="failed after",
-            unit="share",
-            meaning="The share of the payments that were not confirmed in the worst ten seconds after the repair, while"
-            " the repaired servers caught up and took their work back.",
-            in_limit="made {} of the payments fail in the worst ten seconds after its repair",
-            least_difference=0.05,  # ten seconds have few payments
-            figure=_failed_after,
-            details=exact.failed_after_words,
-            grows_with_time=True,
-            counts_late_starts=True,
-        ),
-    }
-)
+COLUMNS: Final[Mapping[str, Column]] = frozendict({
+    "lost": Column(
+        title="lost",
+        term="RPO",
+        unit="transfers",
+        meaning="Payments that the system had confirmed, and that a final audit did not find whole. This is the"
+        " data loss that a recovery point objective (RPO) limits.",
+        in_limit="lost {}",
+        least_difference=5,  # but every loss of B is relevant, unless A has lost transfers too
+        figure=lambda row: row.lost and _exactly(row.lost.count),
+        details=lambda row: exact.transfers_words(row.lost),
+        grows_with_load=True,
+    ),
+    "in-doubt": Column(
+        title="in doubt",
+        unit="transfers",
+        meaning="Payments that got no answer. Some of them were carried out (committed) all the same, so an"
+        " application must look before it sends one again.",
+        in_limit="left {} in doubt",
+        least_difference=5,
+        figure=lambda row: row.in_doubt and _exactly(row.in_doubt.count),
+        details=exact.doubt_words,
+        grows_with_load=True,
+        grows_with_time=True,
+    ),
+    "down": Column(
+        title="writes down",
+        term="RTO",
+        unit="seconds",
+        meaning="The time from the start of the failure until every part of the accounts took payments again, and"
+        " went on doing so. This is the outage that a recovery time objective (RTO) limits. Other accounts may"
+        " have been served meanwhile. In a row with several faults, it is the sum of their outages.",
+        in_limit="stopped writes for {}",
+        least_difference=1,
+        figure=lambda row: _length(row.down),
+        details=lambda row: exact.outage_words(row.down),
+        outage=lambda row: row.down,
+        has_bounds=True,
+    ),
+    "reads-down": Column(
+        title="reads down",
+        unit="seconds",
+        meaning="The same for reading a balance.",
+        in_limit="stopped reads for {}",
+        least_difference=1,
+        figure=lambda row: _length(row.reads_down),
+        details=lambda row: exact.outage_words(row.reads_down),
+        outage=lambda row: row.reads_down,
+        has_bounds=True,
+    ),
+    "failed": Column(
+        title="failed",
+        unit="share",
+        meaning="The share of the payments that were not confirmed, of those due during the failure and its outage.",
+        in_limit="made {} of the payments fail",
+        least_difference=0.02,
+        figure=_failed,
+        details=lambda row: exact.failed_words(row.service),
+        has_baseline=True,
+        grows_with_time=True,
+        counts_late_starts=True,
+    ),
+    "slow": Column(
+        title="slow (p99)",
+        unit="seconds",
+        meaning="Of the confirmed payments, 99 in 100 took at most this long from their planned start.",
+        in_limit="had a p99 of {}",
+        least_difference=0.02,
+        figure=lambda row: row.service and _exactly(row.service.p99),
+        details=lambda row: exact.slow_words(row.service),
+        has_baseline=True,
+        grows_with_time=True,
+        counts_late_starts=True,
+    ),
+    "whole-again": Column(
+        title="whole again",
+        unit="seconds",
+        meaning="The time from the repair until every copy of the data was up to date. Until then, a second"
+        " failure can do more harm.",
+        in_limit="took {} until the replicas were whole again",
+        least_difference=2,
+        figure=lambda row: row.whole_again and Figure(row.whole_again.least, row.whole_again.most),
+        details=exact.whole_again_words,
+        has_bounds=True,
+        grows_with_time=True,
+    ),
+    "failed-after": Column(
+        title="failed after",
+        unit="share",
+        meaning="The share of the payments that were not confirmed in the worst ten seconds after the repair, while"
+        " the repaired servers caught up and took their work back.",
+        in_limit="made {} of the payments fail in the worst ten seconds after its repair",
+        least_difference=0.05,  # ten seconds have few payments
+        figure=_failed_after,
+        details=exact.failed_after_words,
+        grows_with_time=True,
+        counts_late_starts=True,
+    ),
+})

@@ -49,9 +49,11 @@ def _blocks(after: Aftermath) -> Iterator[Block]:
 def _step(number: int, step: RunbookStep) -> Iterator[Block]:
     source = Text("documented", link=step.source, is_aside=True)
     origin = source if step.source.startswith(_MANUAL) else Text("our step", is_aside=True)
-    yield Paragraph(
-        [f"{number}. {step.what}", origin, Text(f" at {step.at:.0f} s, took {step.took:.1f} s", mark="dim")]
-    )
+    yield Paragraph([
+        f"{number}. {step.what}",
+        origin,
+        Text(f" at {step.at:.0f} s, took {step.took:.1f} s", mark="dim"),
+    ])
     yield Code(step.command.splitlines())
     if step.error:
         yield Paragraph(Text(f"This step failed: {step.error}.", mark="bad"))

@@ -9,9 +9,10 @@ from quorumquake.harness.records.drill.table import Down
 
 UNKNOWN: Final = "unknown"
 # The states of ``Down`` that have no upper bound.
-NO_FAILOVER: Final = frozendict(
-    {"until-repair": "not back while the fault lasted", "never": "not back after the repair"}
-)
+NO_FAILOVER: Final = frozendict({
+    "until-repair": "not back while the fault lasted",
+    "never": "not back after the repair",
+})
 FORCED: Final = "forced by the faults"  # the words for the state ``forced``
 
 

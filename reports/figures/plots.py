@@ -32,7 +32,7 @@ from quorumquake.reports.statistics.overview import Balances, Frame, Series
 NO_FIGURES: Final = "QUORUMQUAKE_NO_FIGURES"  # for reports that are rarely read; `quorumquake report` can add them
 
 INK, MUTED, GRID, OKAY, FAILED, UNSURE, BAND, WRONG = (f"#0f1e0{digit}" for digit in range(8))
-_VARIABLES: Final = {
+_VARIABLES: Final = frozendict({
     INK: "--ink",
     MUTED: "--muted",
     GRID: "--line",
@@ -41,8 +41,8 @@ _VARIABLES: Final = {
     UNSURE: "--info",
     BAND: "--fault",
     WRONG: "--bad",
-}
-_STYLE: Final[dict[str, Any]] = {
+})
+_STYLE: Final[frozendict[str, Any]] = frozendict({
     "svg.fonttype": "none",
     "svg.hashsalt": "quorumquake",  # the same figure gives the same bytes
     "text.parse_math": False,  # names of nodes may contain "$"
@@ -70,7 +70,7 @@ _STYLE: Final[dict[str, Any]] = {
     "legend.labelcolor": MUTED,
     "legend.fontsize": 9.5,
     "text.color": INK,
-}
+})
 _WIDTH: Final = 10.4  # inches
 _LEFT, _RIGHT = 0.118, 0.985  # edges of the axes, as shares of the width
 _TOP, _BOTTOM = 0.3, 0.42  # room above and below the axes, in inches

@@ -13,9 +13,9 @@ from quorumquake.reports.terminal.text_page import Page
 
 SAME: Final = "the same"
 _SILENT: Final = ("set", "begin", "pause", "resume")
-_USUAL: Final = {"wait_timeout": -1, "verify_is_primary": True, "limit": 1024}
+_USUAL: Final = frozendict({"wait_timeout": -1, "verify_is_primary": True, "limit": 1024})
 _NEEDLESS: Final = ("txn_size", "is_first_lock", "id", "store")
-_SHORT: Final = {
+_SHORT: Final = frozendict({
     **dict.fromkeys(("start_version", "start_ts", "lock_ts", "lock_version"), "start"),
     **dict.fromkeys(("commit_version", "commit_ts"), "commit"),
     **dict.fromkeys(("primary_lock", "primary_key"), "primary"),
@@ -23,11 +23,11 @@ _SHORT: Final = {
     "short_value": "value",
     "is_retry_request": "retry",
     "use_async_commit": "async",
-}
+})
 _BARE: Final = ("mutations", "keys", "key", "context", "info", "pairs", "events", "errors", "error", "type", "op")
 _MOST_ITEMS: Final = 8  # of a list; and requests of a step that writes old versions
 _LONGEST: Final = 700  # characters of a cell
-_FATES: Final = {"lost": " (the answer is lost)", "late": " (arrives late)", "": ""}
+_FATES: Final = frozendict({"lost": " (the answer is lost)", "late": " (arrives late)", "": ""})
 
 
 def request_rows(trace: Trace, marked: Collection[int]) -> list[tuple[str, ...]]:

@@ -27,7 +27,7 @@ from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.words.known_matches import entries_of
 
 MOST_UNSTABLE: Final = 0.05  # of the programs in lockstep
-_OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}
+_OF_LIBRARY: Final = frozendict({"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID})
 
 
 class FuzzResult(msgspec.Struct):

@@ -39,10 +39,15 @@ from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.verdicts import describe_anomaly
 
-_VERBS: Final = {"hold": "hold its", "lose": "lose the answer to", "abandon": "die before its", "repeat": "repeat its"}
+_VERBS: Final = frozendict({
+    "hold": "hold its",
+    "lose": "lose the answer to",
+    "abandon": "die before its",
+    "repeat": "repeat its",
+})
 _TITLE: Final = 120  # characters of a finding in the headline
 _ADVICE: Final = "Search longer with --time-limit. If it stays unknown, read client.log beside the report."
-_HOW: Final = {
+_HOW: Final = frozendict({
     "async": "by async commit",
     "one-phase": "in one phase",
     "values": "with values",
@@ -52,7 +57,7 @@ _HOW: Final = {
     "highest": "at the highest timestamp",
     "read-committed": "at read committed",
     "read-committed-follower": "at read committed, from a follower",
-}
+})
 
 
 def fuzz_facts(result: FuzzResult) -> dict[str, str]:

@@ -31,8 +31,8 @@ from quorumquake.reports.words.run_facts import DATE, merged_facts
 INDEX: Final = "index.html"
 _SCRIPT: Final = Path(__file__).with_name("index.js")
 _OWN: Final = b'<meta name="generator" content="quorumquake">'
-_KINDS: Final = {"gate": "gates", "drill": "drills", "search": "searches", "run": "runs"}
-_RED: Final = {"anomaly": "with an anomaly", "broken limit": "with a broken limit"}
+_KINDS: Final = frozendict({"gate": "gates", "drill": "drills", "search": "searches", "run": "runs"})
+_RED: Final = frozendict({"anomaly": "with an anomaly", "broken limit": "with a broken limit"})
 
 
 def find_runs(folder: Path) -> Iterator[RunFolder]:

@@ -37,8 +37,9 @@ from quorumquake.harness.records.results import Results
 FOUND, NOT_FOUND, NOT_TESTED = "found", "not found", "not tested"
 EVIDENCE: Final = "predicates.json"  # all trials of a level, in its folder
 HELD, BROKEN, UNKNOWN = "held", "broken", "unknown"
-CODES: Final = {HELD: ExitCode.VALID, BROKEN: ExitCode.ANOMALY, UNKNOWN: ExitCode.UNKNOWN}
-_RULES_OUT: Final = {PMP: SNAPSHOT_ISOLATION, PMP_WRITE: SNAPSHOT_ISOLATION, G2: SERIALIZABLE}  # and stronger models
+CODES: Final = frozendict({HELD: ExitCode.VALID, BROKEN: ExitCode.ANOMALY, UNKNOWN: ExitCode.UNKNOWN})
+# Stronger models count, too.
+_RULES_OUT: Final = frozendict({PMP: SNAPSHOT_ISOLATION, PMP_WRITE: SNAPSHOT_ISOLATION, G2: SERIALIZABLE})
 _VARIANTS: Final = ("-process", "-realtime", "no-version-order")  # mostly other views of a simpler anomaly
 
 
@@ -177,12 +178,10 @@ def level_row(
     """
     code = worst_code([ExitCode.VALID if is_complete else ExitCode.UNKNOWN, *(run.code for run in runs)])
     enough = is_complete and all(_has_shown_enough(run, claim) for run in runs)
-    models = closed(
-        {
-            model: worst([enough or UNKNOWN, *(run.results.models.get(model, UNKNOWN) for run in runs)])
-            for model in TRANSACTIONAL
-        }
-    )
+    models = closed({
+        model: worst([enough or UNKNOWN, *(run.results.models.get(model, UNKNOWN) for run in runs)])
+        for model in TRANSACTIONAL
+    })
     anomalies = _examples(runs, claim.model, weakest_broken(models))
     reasons = [run.reason for run in runs if run.code == code and code != ExitCode.INTERRUPTED]
     predicates = predicate_rows(claim, trials)

@@ -42,9 +42,10 @@ def live_cost(cost: GroupCost, *, is_final: bool) -> Cost:
     figures = []
     for column, cell in line_of(row).cells.items():
         text = AT_THE_END if column == "lost" else NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
-        figures.append(
-            (upper_first(COLUMNS[column].title), f"{text}, {cell.note}" if cell.note.endswith(FORCED) else text)
-        )
+        figures.append((
+            upper_first(COLUMNS[column].title),
+            f"{text}, {cell.note}" if cell.note.endswith(FORCED) else text,
+        ))
     return Cost(cost.faults, row.title, start, figures, is_final)
 
 

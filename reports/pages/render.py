@@ -19,7 +19,7 @@ from quorumquake.reports.words.models import CLAIMS
 
 BRIEF: Final = 220  # characters of a value in a table
 _TEMPLATES: Final = Path(__file__).parents[1]  # reports/; each template lies in the folder of its page
-_TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
+_TONES: Final = frozendict({ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"})
 _TEXT: Final = 4_000  # characters of any other value
 
 

@@ -75,7 +75,7 @@ from quorumquake.reports.words.verdicts import (
 )
 
 _LOG_LINE: Final = 600  # characters of a line from the log of a server
-_STATES: Final[Mapping[Validity, str]] = {False: "anomaly", "unknown": "unknown", True: "valid"}
+_STATES: Final[Mapping[Validity, str]] = frozendict({False: "anomaly", "unknown": "unknown", True: "valid"})
 
 
 def run_text(

@@ -51,7 +51,7 @@ from quorumquake.reports.words.verdicts import (
     served_words,
 )
 
-_WARNING_LINES: Final = {"warning": 4, "server": 2}
+_WARNING_LINES: Final = frozendict({"warning": 4, "server": 2})
 _BESIDE_PANIC: Final = re.compile(r'^.*?\[FATAL\] (?:\[[\w.]+:\d+\] )?|\[context="[^"]*"\] ')
 
 

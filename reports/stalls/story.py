@@ -30,13 +30,13 @@ _INDEX: Final = re.compile(r"\[index=(\d{1,18})\]")
 _COMMAND: Final = re.compile(r'\["execute (?:admin command"\].*?cmd_type: )?([A-Z]\w+)')
 _REMOVED: Final = '["receives gc message, trying to remove"]'
 _DESTROYED: Final = '["peer destroy itself"]'
-_OTHERS: Final = {
+_OTHERS: Final = frozendict({
     '["create peer"]': "created its replica with data",
     '["replicate peer"]': "created an empty replica for a message",
     _REMOVED: "learned that its replica was removed",
     _DESTROYED: "destroyed its replica",
     '["asking delegate to stop"]': "began to wait for the source of a merge",
-}
+})
 
 
 def tell_stall(story: Story, anomaly: Anomaly, _history: History, folder: RunFolder | None) -> bool:

@@ -11,7 +11,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.storm.entries import read_storm
 
 _SHOWN: Final = 10  # suspects
-_ROWS: Final = {
+_ROWS: Final = frozendict({
     "healed": "programs after which all replicas caught up",
     "restarted": "programs without a verdict, because a store restarted before all had caught up",
     "parked": "programs whose range stayed parked, and was left to the final probes",
@@ -23,7 +23,7 @@ _ROWS: Final = {
     "merges": "merges, by the stores' logs",
     "rollbacks": "merges that were rolled back",
     "destroyed": "replicas destroyed",
-}
+})
 _TEMPLATE: Final = """
 <table class="numeric"><tbody>
 {% for number, words in rows %}<tr><td>{{ words }}</td><td>{{ number }}</td></tr>{% endfor %}

@@ -23,7 +23,7 @@ class Change(Enum):
     MERGES = "merged a neighbour into the region"
 
 
-_MESSAGES: Final = {
+_MESSAGES: Final = frozendict({
     Change.LEADS: re.compile(r'\["became leader at term'),
     Change.FOLLOWS: re.compile(r'\["became follower at term.*from_role=Leader'),
     Change.HANDS_OVER: re.compile(r'\["sen(?:ds|t) MsgTimeoutNow'),
@@ -31,7 +31,7 @@ _MESSAGES: Final = {
     Change.SYNCS_MAX_TS: re.compile(r'\["succeed to update max timestamp"'),
     Change.SPLITS: re.compile(r'\["notify pd with split"'),
     Change.MERGES: re.compile(r'\["notify pd with merge"'),
-}
+})
 
 
 class RegionEvent(NamedTuple):

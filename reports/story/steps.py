@@ -12,14 +12,14 @@ from quorumquake.reports.story.requests import StoryRequests, succeeded
 MOST_REQUESTS: Final = 200
 _CENTRAL: Final = 10  # requests
 _KEYS: Final = 2  # of a request that are named
-_FAULTS: Final = {
+_FAULTS: Final = frozendict({
     "delayed": "delayed by {ms:,} ms",
     "late": "timed out, and delivered {ms:,} ms late",
     "lost": "answer dropped",
     "abandoned": "abandoned",
     "former-leader": "sent to a former leader",
     "brief-lock": "lifetime of the lock cut to {ms:,} ms",
-}
+})
 
 
 def request_steps(requests: StoryRequests, cited: Sequence[TracedRequest], names: Names) -> list[Step]:

@@ -14,7 +14,7 @@ from quorumquake.reports.story.names import stored_key_name
 _ROWS: Final = 6  # unless more are marked
 _MOST_ROWS: Final = 12
 _DUE: Final = "was due"
-_KINDS: Final = {"Put": "put", "Del": "delete", "Lock": "lock record", "Rollback": "rollback"}
+_KINDS: Final = frozendict({"Put": "put", "Del": "delete", "Lock": "lock record", "Rollback": "rollback"})
 
 
 class KeyVersions:

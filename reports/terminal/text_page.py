@@ -18,7 +18,7 @@ _PIPED_WIDTH: Final = 100
 MARGIN: Final = 12  # columns of the names before entries
 _COMMAND: Final = 10_000  # characters; no real path or command is so long
 _LINE: Final = 3_000  # characters of a cell
-_STYLES: Final = {ExitCode.VALID: "bold green", ExitCode.ANOMALY: "bold red"}
+_STYLES: Final = frozendict({ExitCode.VALID: "bold green", ExitCode.ANOMALY: "bold red"})
 NBSP: Final = "\N{NO-BREAK SPACE}"
 
 

@@ -212,9 +212,10 @@ def _as_steps(values: Sequence[int | str]) -> tuple[str, list[int | str]]:
 
 def pack_keys(keys: Sequence[Collection[int]]) -> str:
     """Compress the key numbers of each operation of one block, as a ``KeyBlock`` of types.d.ts."""
-    return pack(
-        {"keyCounts": list(map(len, keys)), "keys": [list(itertools.islice(op_keys, _KEYS)) for op_keys in keys]}
-    )
+    return pack({
+        "keyCounts": list(map(len, keys)),
+        "keys": [list(itertools.islice(op_keys, _KEYS)) for op_keys in keys],
+    })
 
 
 def pack_versions(histories: Iterable[VersionHistory]) -> tuple[list[str], list[int]]:

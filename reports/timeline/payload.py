@@ -60,7 +60,7 @@ class Extras(msgspec.Struct, frozen=True):
     leaders: Sequence[LeaderChange]
     logs: NodeLogs | None
     traces: Traces
-    names: Mapping[str, str] = {}
+    names: Mapping[str, str] = frozendict()
     requests: RequestTrace | None = None
     story: Story | None = None
     series: Series = msgspec.field(default_factory=Series)

@@ -25,7 +25,7 @@ _AT_ONCE_NS: Final = 200 * MILLISECOND  # an outage is dated from the last succe
 _DEPTH: Final = 12  # levels of nested measurements
 _HUGE: Final = 1e15  # numbers from here on are not durations
 _PARTS_PER_PERCENT: Final = 10_000  # ppm
-_UNITS: Final = {"ns": 1, "us": MICROSECOND, "ms": MILLISECOND, "s": SECOND}
+_UNITS: Final = frozendict({"ns": 1, "us": MICROSECOND, "ms": MILLISECOND, "s": SECOND})
 _PHASES: Final = ("before", "during", "after")
 
 

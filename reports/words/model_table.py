@@ -25,13 +25,13 @@ from quorumquake.reports.terminal.text_table import table_lines
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
 # What PostgreSQL and TiDB call the levels. Other databases mean another level by "repeatable read".
 # See docs/verdicts.md#consistency-models.
-SQL: Final[Mapping[str, str]] = {
+SQL: Final[Mapping[str, str]] = frozendict({
     READ_UNCOMMITTED: "read uncommitted",
     READ_COMMITTED: "read committed",
     SNAPSHOT_ISOLATION: "repeatable read",
     SERIALIZABLE: "serializable",
-}
-STATES: Final[Mapping[Validity, str]] = {True: "holds", False: "broken", "unknown": "unknown"}
+})
+STATES: Final[Mapping[Validity, str]] = frozendict({True: "holds", False: "broken", "unknown": "unknown"})
 
 NOT_PROMISED: Final = "not promised"  # the state of a model that does not hold, and need not
 

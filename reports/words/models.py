@@ -2,7 +2,7 @@
 
 from typing import Final
 
-_LEVELS: Final = {
+_LEVELS: Final = frozendict({
     "read-uncommitted": "Transactions never overwrite each other's writes in a cycle",
     "read-committed": (
         "A transaction reads only committed data, and only the last version that each other transaction wrote"
@@ -13,10 +13,10 @@ _LEVELS: Final = {
         "commits"
     ),
     "serializable": "The result is the same as if all transactions had run one after another, in some order",
-}
+})
 _IN_SESSION: Final = "each process sees its own transactions in the order in which it ran them"
 _IN_TIME: Final = "a transaction that ended before another one began comes before it"
-CLAIMS: Final = {
+CLAIMS: Final = frozendict({
     **{name: f"{sentence}." for name, sentence in _LEVELS.items()},
     **{f"strong-session-{name}": f"{sentence}; {_IN_SESSION}." for name, sentence in _LEVELS.items()},
     **{f"strong-{name}": f"{sentence}; {_IN_TIME}." for name, sentence in list(_LEVELS.items())[:3]},
@@ -48,4 +48,4 @@ CLAIMS: Final = {
     "monotonic-writes": "A process that sees a write also sees the earlier writes of the same writer.",
     "read-your-writes": "A process sees its own writes.",
     "writes-follow-reads": "A process that sees a write also sees what the writer had read before it.",
-}
+})

@@ -18,7 +18,7 @@ from quorumquake.harness.records.traces import PLACEHOLDER, TRACE_SEED, trace_id
 
 _FACTS: Final = 6
 _ARROW: Final = "\N{RIGHTWARDS ARROW}"
-_VIA: Final = {"batch_get": "batch get", "old-snapshot": "old snapshot", "reverse-scan": "reverse scan"}
+_VIA: Final = frozendict({"batch_get": "batch get", "old-snapshot": "old snapshot", "reverse-scan": "reverse scan"})
 
 
 class TraceLink(NamedTuple):

@@ -9,7 +9,7 @@ from quorumquake.harness.records import reach as rows
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import Results
 
-_MEANINGS: Final = {
+_MEANINGS: Final = frozendict({
     rows.ELECTIONS: "A region elected a leader, also because PD moved it.",
     rows.SPLITS: "A region was split.",
     rows.MERGES: "Two regions became one.",
@@ -19,7 +19,7 @@ _MEANINGS: Final = {
     rows.SNAPSHOTS: "A store copied a region with data for a replica that was new or far behind.",
     rows.VERSIONS_COLLECTED: "Garbage collection removed an old version from a replica.",
     rows.LOCKS_RESOLVED: "A client committed or rolled back a lock that another one had left.",
-}
+})
 _PLURAL: Final = re.compile(r"(?<=sh)es\b|s\b")
 _LINES: Final = 3  # of the table on a terminal
 _PHRASE: Final = 200  # characters

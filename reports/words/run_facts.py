@@ -18,7 +18,9 @@ from quorumquake.harness.stored.spec import spec_content
 DATE: Final = "date"
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z")  # begins the name of a run folder
 _NAME, _VALUE = 60, 220  # characters
-_OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in ("workload-opt", *LABELS)}
+_OPTIONS: Final = frozendict({
+    name: option for name, option in (RUN | SERVERS).items() if name not in ("workload-opt", *LABELS)
+})
 # Their defaults say nothing of a run: SQL and services have no such modes, and some workloads choose their own.
 _MODES: Final = ("commit", "read-from", "staleness")
 

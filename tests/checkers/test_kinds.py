@@ -128,23 +128,21 @@ maps = st.dictionaries(st.sampled_from(["id", "from", "to", "amount", "read", "0
 values = st.one_of(
     scalars, lists, st.lists(micro, max_size=3), st.lists(sound_micro, max_size=3), maps, st.lists(lists)
 )
-names = st.sampled_from(
-    [
-        "txn",
-        "read",
-        "write",
-        "cas",
-        "get",
-        "put",
-        "append",
-        "add",
-        "enqueue",
-        "dequeue",
-        "drain",
-        "transfer",
-        "timestamp",
-    ]
-)
+names = st.sampled_from([
+    "txn",
+    "read",
+    "write",
+    "cas",
+    "get",
+    "put",
+    "append",
+    "add",
+    "enqueue",
+    "dequeue",
+    "drain",
+    "transfer",
+    "timestamp",
+])
 entries = st.lists(st.tuples(names, values, values, st.sampled_from(["ok", "fail", "info"])), min_size=1, max_size=3)
 
 

@@ -108,9 +108,25 @@ def test_a_duplicated_id_is_detected_among_sparse_ids(tmp_path):
         judge_file(write(tmp_path / "history.jsonl", ops), "bank")
 
 
-JUNK = st.sampled_from(
-    [None, 0, 1, -1, 3, 2**70, 2**63 - 1, -(2**63), True, 1.5, "", "x", [], {}, [1], [[1, 2]], [None]]
-)
+JUNK = st.sampled_from([
+    None,
+    0,
+    1,
+    -1,
+    3,
+    2**70,
+    2**63 - 1,
+    -(2**63),
+    True,
+    1.5,
+    "",
+    "x",
+    [],
+    {},
+    [1],
+    [[1, 2]],
+    [None],
+])
 
 
 def places(value, path=()):

@@ -93,9 +93,11 @@ def test_the_history_the_harm_the_words_and_the_filter_rules_have_exactly_the_pl
     said = set()
     for group in FAULTS["partition"].describe_links(FAULTS["partition"].complete(written, TOPOLOGY)).split("; "):
         left, arrow, right = group.partition(" <-> " if "<->" in group else " -> ")
-        said |= wanted(
-            {"on": left.split(", "), "to": right.split(", "), "direction": "both" if "<" in arrow else "out"}
-        )
+        said |= wanted({
+            "on": left.split(", "),
+            "to": right.split(", "),
+            "direction": "both" if "<" in arrow else "out",
+        })
     assert said == wanted(written)
 
 

@@ -16,20 +16,18 @@ from quorumquake.harness.cli import main
 from quorumquake.harness.workers import pool
 
 _SERVER = multiprocessing.get_context("forkserver")
-_SERVER.set_forkserver_preload(
-    [
-        "pytest",  # each process imports the main module
-        "pandas",
-        "matplotlib.figure",
-        "matplotlib.backends.backend_svg",
-        "networkx",
-        "scipy.sparse.csgraph",
-        "quorumquake.harness.cli.parser",
-        "quorumquake.harness.cli.commands",
-        "quorumquake.cluster.tikv_in_docker.cluster",
-        "tests.support.compiled_templates",
-    ]
-)
+_SERVER.set_forkserver_preload([
+    "pytest",  # each process imports the main module
+    "pandas",
+    "matplotlib.figure",
+    "matplotlib.backends.backend_svg",
+    "networkx",
+    "scipy.sparse.csgraph",
+    "quorumquake.harness.cli.parser",
+    "quorumquake.harness.cli.commands",
+    "quorumquake.cluster.tikv_in_docker.cluster",
+    "tests.support.compiled_templates",
+])
 
 
 def quorumquake(*words, cwd=".", timeout=600, prepare=None, **environment):

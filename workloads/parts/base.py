@@ -120,8 +120,8 @@ class TxnWorkload:
     reach_ms: ClassVar[int] = 0
     modes: Modes = Modes()
     OPTIONS: ClassVar[tuple[WorkloadOption, ...]] = (read_share(),)
-    MINIMUMS: ClassVar[Mapping[str, int]] = {"main": 50, "final": 1}
-    MISTAKES: ClassVar[Mapping[str, str]] = {}
+    MINIMUMS: ClassVar[Mapping[str, int]] = frozendict({"main": 50, "final": 1})
+    MISTAKES: ClassVar[Mapping[str, str]] = frozendict()
     _is_named: ClassVar[bool] = False
 
     def __init_subclass__(cls, **others: Any) -> None:

@@ -62,7 +62,7 @@ def _is_table_of(kind: type, value: Any) -> bool:
     )
 
 
-_ATTRIBUTES: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
+_ATTRIBUTES: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = frozendict({
     "name": ("a name such as 'ticket-sales'", _is_name),
     "claim": ("a consistency model such as 'strict-serializable' or 'linearizable'", _is_claim),
     "kind": (
@@ -77,7 +77,7 @@ _ATTRIBUTES: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
     "MISTAKES": ("a dict with a sentence for the name of each mistake", partial(_is_table_of, str)),
     "has_transactions": ("True or False", lambda value: isinstance(value, bool)),
     "needs": ("a tuple of capabilities, such as ('kill',)", partial(_is_list_of, str)),
-}
+})
 
 
 def _similar(value: Any, name: str) -> str:

@@ -13,11 +13,15 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.rng import Stream
 
-PLAIN = {"locks": "optimistic", "commit": "two-phase", "read_from": "leader"}  # what an operation without modes does
+PLAIN = frozendict({
+    "locks": "optimistic",
+    "commit": "two-phase",
+    "read_from": "leader",
+})  # what an operation without modes does
 MIXED_COMMITS: Final = ("two-phase", "async", "one-phase")  # pipelined transactions would block the others
 FAIR: Final = "fair"
 # The operations of a run with one of these variants have the ordinary mode. A feature changes how the store serves it.
-_VARIANT_OF: Final = {FAIR: "pessimistic", SAFE_TS: "stale"}
+_VARIANT_OF: Final = frozendict({FAIR: "pessimistic", SAFE_TS: "stale"})
 
 
 class Modes(msgspec.Struct, frozen=True):

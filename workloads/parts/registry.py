@@ -48,8 +48,8 @@ class Traits(NamedTuple):
     driver_wishes: tuple[str, ...] = ()
     usual_locks: str = ""
     reach_ms: int = 0
-    MISTAKES: Mapping[str, str] = {}
-    options: Mapping[str, Any] = {}
+    MISTAKES: Mapping[str, str] = frozendict()
+    options: Mapping[str, Any] = frozendict()
     may_be_collected: Callable[[History, Op], bool] = lambda _history, _op: False
     independent: Callable[[str, Any], Any] = lambda _f, value: value
     stored_key: Callable[[Any, int], bytes | None] = lambda _key, _epoch: None

@@ -9,7 +9,14 @@ from quorumquake.harness.records.table.selects import Query, QueryKind
 
 EVERYTHING: Final = ((-(1 << 62), 1 << 62),)
 
-_KINDS: Final[dict[QueryKind, int]] = {"rows": 5, "accounts": 1, "sum": 2, "index": 3, "index-sum": 1, "lookup": 5}
+_KINDS: Final[frozendict[QueryKind, int]] = frozendict({
+    "rows": 5,
+    "accounts": 1,
+    "sum": 2,
+    "index": 3,
+    "index-sum": 1,
+    "lookup": 5,
+})
 _LIMITS: Final = (0, 0, 0, 1, 7, 32, 33, 70)  # a store reads 32 rows first, then 64
 _PAGES: Final = (0, 0, 1, 1, 40, 128)  # a page ends only after such a batch
 _RANGES: Final = (1, 1, 2, 4, 20)

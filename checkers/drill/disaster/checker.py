@@ -32,11 +32,11 @@ from quorumquake.harness.records.drill.entries import Entry
 
 _NAMED: Final = 3  # the most accounts that one anomaly names
 _LOST: Final = "the recovery lost or tore {}"
-_OFF_POINT: Final = {
+_OFF_POINT: Final = frozendict({
     "missing": _LOST,
     "torn": "the recovery tore {}",
     "extra": "the recovery kept {} that came too late",
-}
+})
 _SERVE_NS: Final = 120 * SECOND  # after the recovery; a shorter run proves no lasting failure
 _TRIES: Final = 10  # so many failed payments prove that a region does not serve
 

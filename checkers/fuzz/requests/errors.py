@@ -194,9 +194,9 @@ def _of_primary(state: State, sent: Sent, error: Message) -> str:
     return _unless("txn_not_found" in error and may_be_missing and not is_known)
 
 
-_REASONS: Final[dict[str, Callable[[State, Sent, Message], str]]] = {
+_REASONS: Final[frozendict[str, Callable[[State, Sent, Message], str]]] = frozendict({
     **dict.fromkeys(READS, _of_read),
     **dict.fromkeys(LOCKING, _of_locking),
     **dict.fromkeys(("KvCommit", "KvBatchRollback", "KvResolveLock"), _of_decision),
     **dict.fromkeys(("KvCheckTxnStatus", "KvCleanup", "KvTxnHeartBeat"), _of_primary),
-}
+})

@@ -26,18 +26,18 @@ from quorumquake.harness.records.commits import Attempt, Outcome, RowKind
 from quorumquake.harness.records.feed import Opened, Row
 from quorumquake.harness.records.fuzz.requests import Message
 
-_KINDS: Final[dict[str, RowKind]] = {
+_KINDS: Final[frozendict[str, RowKind]] = frozendict({
     "PREWRITE": "prewrite",
     "COMMIT": "commit",
     "ROLLBACK": "rollback",
     "COMMITTED": "committed",
-}
+})
 
-_AWAITED: Final = {
+_AWAITED: Final = frozendict({
     "marker": "send the row of a later write",
     "resolved": "advance its resolved timestamp to the oldest lock, or else to the present",
     "ended": "end after its region had changed",
-}
+})
 
 
 def judge_stalls(exchanges: Sequence[Exchange]) -> Iterator[Violation]:

@@ -194,9 +194,9 @@ def _judge_records(state: State, key: str, info: Message, asked: int) -> Iterato
             yield "wrong-record", f"{key} keeps a value of transaction {start}, which has neither a lock nor a commit."
 
 
-_JUDGES: Final = {
+_JUDGES: Final = frozendict({
     "KvScanLock": _judge_scan,
     "KvCheckTxnStatus": _judge_status,
     "KvCheckSecondaryLocks": _judge_secondaries,
     "KvTxnHeartBeat": _judge_heartbeat,
-}
+})

@@ -15,7 +15,8 @@ from quorumquake.harness.records.fuzz.requests import CHECK, HIGHEST, Message, S
 
 PESSIMISTIC: Final = "PessimisticLock"
 SHARING: Final = ("SharedLock", "SharedPessimisticLock")
-_KINDS: Final = {"Insert": "Put", "SharedLock": "Lock", "SharedPessimisticLock": PESSIMISTIC}  # else the same as the op
+# Any other op keeps its name.
+_KINDS: Final = frozendict({"Insert": "Put", "SharedLock": "Lock", "SharedPessimisticLock": PESSIMISTIC})
 _ROLLS_BACK: Final = ("TTLExpireRollback", "LockNotExistRollback")
 
 

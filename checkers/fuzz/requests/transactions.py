@@ -20,7 +20,7 @@ from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.fuzz.requests.history import CHECK, History, Txn, shown, start_of
 from quorumquake.harness.records.fuzz.requests import Sent
 
-_RECORD_TYPES: Final = {"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"}
+_RECORD_TYPES: Final = frozendict({"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"})
 _ROLLED_BACK: Final = (None, "TTLExpireRollback", "LockNotExistRollback")
 _UNCHECKED_ABOVE: Final = 12  # mutations; with more, TiKV may skip the check if their range is empty
 

@@ -11,11 +11,9 @@ from quorumquake.checkers.shipped.backups.log import (
 )
 from quorumquake.checkers.shipped.record import Proof
 
-PROOFS: Final = frozendict(
-    {
-        "early-log-checkpoint": Proof(announced_retried_flush),
-        "queued-flush": Proof(committed_behind_queued_flush),
-        "checkpoint-of-dropped-task": Proof(announced_for_dropped_task),
-        "overwritten-log-metadata": Proof(overwrote_flush_without_timestamp, sign=flushed_without_timestamp),
-    }
-)
+PROOFS: Final = frozendict({
+    "early-log-checkpoint": Proof(announced_retried_flush),
+    "queued-flush": Proof(committed_behind_queued_flush),
+    "checkpoint-of-dropped-task": Proof(announced_for_dropped_task),
+    "overwritten-log-metadata": Proof(overwrote_flush_without_timestamp, sign=flushed_without_timestamp),
+})

@@ -46,7 +46,7 @@ class Bug(Struct, frozen=True):
     expects: tuple[str, ...]
     needs: tuple[str, ...] = ()
     workload: str = "bank"
-    options: Mapping[str, Any] = {}
+    options: Mapping[str, Any] = frozendict()
     replacements: list[Replacement] = []
 
     def replaces[Function: Callable[..., Any]](self, owner: Any, name: Any) -> Callable[[Function], Function]:

@@ -18,6 +18,6 @@ from quorumquake.cluster.sim.bugs import (
 from quorumquake.cluster.sim.bugs.bug import Bug
 
 _MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd, feed, stalls)
-BUGS: Final[Mapping[str, Bug]] = {
+BUGS: Final[Mapping[str, Bug]] = frozendict({
     bug.name: bug for module in _MODULES for bug in vars(module).values() if isinstance(bug, Bug)
-}
+})

@@ -17,7 +17,7 @@ from quorumquake.cluster.sim.mvcc import Batch, Lock, Mvcc
 Rows = Callable[..., Iterator[FeedRow]]
 
 _NO_ORIGINAL: Final = "no known report"
-_FEED: Final = {"change_feed": True, "time_limit": "10s", "rate": 40}
+_FEED: Final = frozendict({"change_feed": True, "time_limit": "10s", "rate": 40})
 
 FEED_IGNORES_LOCK: Final = Bug(
     "feed-ignores-lock",

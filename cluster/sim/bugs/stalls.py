@@ -16,8 +16,8 @@ from quorumquake.cluster.sim.region_machine import RegionMachine, RegionSnapshot
 from quorumquake.cluster.sim.replica_reads import Resolver
 from quorumquake.cluster.sim.tikv import TikvServer
 
-_LONG_FAULT: Final = {"nemesis": "outage", "deep": True, "rate": 2, "time_limit": "120s"}
-_SHORT_FAULTS: Final = {"nemesis": "partition", "probes": True, "deep": True, "time_limit": "20s"}
+_LONG_FAULT: Final = frozendict({"nemesis": "outage", "deep": True, "rate": 2, "time_limit": "120s"})
+_SHORT_FAULTS: Final = frozendict({"nemesis": "partition", "probes": True, "deep": True, "time_limit": "20s"})
 
 SLEEPING_FOLLOWERS: Final = Bug(
     "sleeping-followers",

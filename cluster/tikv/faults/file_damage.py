@@ -13,11 +13,11 @@ from quorumquake.cluster.api.inside_stores import Damage, FileSort
 from quorumquake.cluster.linux.loop_disk import LoopDisk
 
 # The files of snapshots have longer names.
-_NAMES: Final[Mapping[FileSort, re.Pattern[str]]] = {
+_NAMES: Final[Mapping[FileSort, re.Pattern[str]]] = frozendict({
     "table": re.compile(r"\d+\.(?:sst|blob)"),
     "log": re.compile(r"\d+\.(?:raftlog|log)"),
     "manifest": re.compile(r"MANIFEST-\d+|CURRENT"),
-}
+})
 # The property rocksdb.data.size, a varint. A table omits the prefix that a name shares with the one before it.
 _DATA_SIZE: Final = re.compile(rb"data\.size([\x80-\xff]{0,9}[\x00-\x7f])")
 # Values of rocksdb.column.family.name. At its start, a store reads "raft", and the beginning of "default".

@@ -18,11 +18,11 @@ LEAD_S: Final = 30.0  # to move the leaders of all regions
 REGIONS_GAP_S: Final = 0.3  # between two queries for the regions, which all orders to PD share
 BORDERS_S: Final = 10.0  # between two checks for borders that PD has removed
 
-SCHEDULERS: Final[Mapping[str, str]] = {
+SCHEDULERS: Final[Mapping[str, str]] = frozendict({
     "leader": "shuffle-leader-scheduler",
     "region": "shuffle-region-scheduler",
     "hot-region": "shuffle-hot-region-scheduler",
-}
+})
 
 JOIN_S: Final = 40.0
 DRAIN_S: Final = 50.0

@@ -29,7 +29,7 @@ _POOL: Final = re.compile(
     r"|max-background-(?:jobs|flushes|gc)|max-sub-compactions)$"
 )
 # A size whose key ends so gets the store's memory divided by this number. TiKV demands the order of the last three.
-_DIVISORS: Final = {
+_DIVISORS: Final = frozendict({
     _MEMORY: 1,
     _CACHE: 4,
     "block-cache-size": 8,
@@ -40,9 +40,13 @@ _DIVISORS: Final = {
     _IN_MEMORY: 4,
     "in-memory-engine.evict-threshold": 5,
     "in-memory-engine.stop-load-threshold": 6,
-}
+})
 # TiKV allocates a part of each reserve, and the faults of disks fill the whole capacity.
-_OF_DISKS: Final = {_RESERVE: 256 * _MIB, "storage.reserve-raft-space": 256 * _MIB, "raftstore.capacity": 8192 * _MIB}
+_OF_DISKS: Final = frozendict({
+    _RESERVE: 256 * _MIB,
+    "storage.reserve-raft-space": 256 * _MIB,
+    "raftstore.capacity": 8192 * _MIB,
+})
 
 
 class Machine(NamedTuple):

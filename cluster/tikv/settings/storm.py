@@ -8,7 +8,7 @@ from quorumquake.harness.core.rng import Streams
 
 _POOLS: Final = ("raftstore.store-pool-size", "raftstore.apply-pool-size")
 _THREADS: Final = (2, 2, 2, 1)  # the source and the target of a merge can race only on different threads
-_SETTINGS: Final[dict[str, Any]] = {
+_SETTINGS: Final[frozendict[str, Any]] = frozendict({
     "raftstore.store-io-pool-size": 1,  # a fault needs this thread to stall only the Raft log
     "raftstore.merge-check-tick-interval": "300ms",
     "raftstore.region-worker-tick-interval": "100ms",
@@ -29,7 +29,7 @@ _SETTINGS: Final[dict[str, Any]] = {
     "split.region-cpu-overload-threshold-ratio": 0.0,
     "log.file.filename": "/dev/stderr",
     "log.file.max-size": 0,
-}
+})
 
 
 def storm_settings(settings: Table, seed: int | None) -> dict[str, Any]:

@@ -41,7 +41,7 @@ _PD_SIZE: Final = _Type(_SIZE.noun, lambda value: parse_size(value) is not None)
 _PD_DURATION: Final = _Type(_DURATION.noun, lambda value: _is_text(value, rf"0|(?:{_AMOUNT}(?:[hms]|[mnuµ]s))+"))
 
 # The types by a pattern of their keys. ``machine_share`` knows TiKV's pools, and its sizes of memory and disks.
-_OF_TIKV: Final = {
+_OF_TIKV: Final = frozendict({
     r"storage\.api-version|(?:rocksdb|raftdb)\.max-open-files": _NUMBER,
     r"raftstore\.(?:raft-(?:min-|max-)?election-timeout-ticks|raft-heartbeat-ticks|clean-stale-ranges-tick)": _NUMBER,
     r"raftstore\.(?:raft-log-gc-count|max-apply-unpersisted-log)-limit": _NUMBER,
@@ -53,14 +53,14 @@ _OF_TIKV: Final = {
     r"raftstore\.(?:raft-store-max-leader-lease|max-leader-missing-duration|snap-gc-timeout)": _DURATION,
     r"resolved-ts\.advance-ts-interval|quota\.max-delay-duration|server\.grpc-keepalive-time(?:out)?": _DURATION,
     r"pessimistic-txn\.(?:wait-for-lock-timeout|wake-up-delay-duration)": _WAIT,
-}
-_OF_PD: Final = {
+})
+_OF_PD: Final = frozendict({
     r"lease|replication\.max-replicas|replication-mode\.dr-auto-sync\.(?:primary|dr)-replicas": _NUMBER,
     # In a map, TiDB Operator takes these only in quotes.
     r"replication\.strictly-match-label|(?:replication|schedule|pd-server)\.(?:enable|disable|use)-[\w-]+": _BOOLEAN,
     r"quota-backend-bytes": _PD_SIZE,
     r"election-interval": _PD_DURATION,
-}
+})
 
 
 def require_types(role: str, settings: Table) -> None:

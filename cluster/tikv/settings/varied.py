@@ -13,7 +13,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.records.shipped import shipped_findings
 
 # Stored runs draw their settings again from their seeds, so do not change the values of a key.
-CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {
+CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = frozendict({
     "rocksdb.titan.enabled": (False, True),
     "rocksdb.defaultcf.titan.min-blob-size": ("256B", "1KB", "32KB"),
     "rocksdb.defaultcf.titan.min-gc-batch-size": ("64KB", "16MB"),
@@ -33,13 +33,13 @@ CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {
     "raftstore.store-pool-size": (1, 2),
     "raftstore.apply-pool-size": (1, 2),
     "raftstore.store-io-pool-size": (0, 1, 2),
-}
+})
 # Only for deep runs with faults of Raft messages. With their usual short log, a replica that lags catches up by a
 # snapshot, and never applies a split or a merge late.
 LOG_LIMIT: Final = "raftstore.raft-log-gc-count-limit"
 SHORT_LOG: Final = 30
 LONG_LOG: Final = 10_000
-_OF_THE_LOG: Final = {LOG_LIMIT: (SHORT_LOG, SHORT_LOG, LONG_LOG), "raftstore.merge-max-log-gap": (8, 25)}
+_OF_THE_LOG: Final = frozendict({LOG_LIMIT: (SHORT_LOG, SHORT_LOG, LONG_LOG), "raftstore.merge-max-log-gap": (8, 25)})
 # Only for runs with outages. A store whose disk hangs ends itself never, or after the shortest time that TiKV accepts.
 HANG_TIMEOUT: Final = "raftstore.disk-hang-timeout"
 NEVER_ENDS: Final = "0s"

@@ -32,10 +32,10 @@ KV_STATUS_PORT: Final = 20180
 FOLDER: Final = "/quorumquake"  # the files of a server
 CONFIG: Final = f"{FOLDER}/config.toml"
 DATA: Final = f"{FOLDER}/data"
-PROGRAMS: Final[Mapping[str, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
+PROGRAMS: Final[Mapping[str, str]] = frozendict({"pd": "/pd-server", "tikv": "/tikv-server"})
 MAX_REPLICAS: Final = "replication.max-replicas"  # a setting of PD
 
-_OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
+_OPTION_OF_LAYER: Final = frozendict({"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"})
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,30}")
 

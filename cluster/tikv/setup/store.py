@@ -63,7 +63,7 @@ class RunNeeds(NamedTuple):
     lost_store: bool = False
     later_version: str = ""
     only_new: bool = False
-    of_checks: Mapping[str, Callable[[Table], dict[str, Any]]] = {}
+    of_checks: Mapping[str, Callable[[Table], dict[str, Any]]] = frozendict()
 
 
 class StoreSetup:

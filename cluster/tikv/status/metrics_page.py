@@ -24,7 +24,7 @@ _NAMES: Final = (
     "|in_memory_pessimistic_locking|scheduler_too_busy_total|(?:non_)?txn_command_throttle_time_total"
     "|compact_range_cf_duration_seconds_count|load_base_split_event|raftstore_entry_fetches)"
 )
-_UNCOMPRESSED: Final = {"Accept-Encoding": "identity"}  # gzip would take CPU time from a store under load
+_UNCOMPRESSED: Final = frozendict({"Accept-Encoding": "identity"})  # gzip would take CPU time from a store under load
 _OWN_KEYS: Final = 1  # in the column family of long values: the identity of the store
 
 

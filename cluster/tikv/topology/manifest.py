@@ -16,25 +16,25 @@ from quorumquake.harness.core.text import listed, printable
 
 _KIND: Final = "TidbCluster"
 _OPERATOR_2: Final = "core.pingcap.com/"
-_COMPONENTS: Final = {
+_COMPONENTS: Final = frozendict({
     "tidb": "TiDB",
     "tiflash": "TiFlash",
     "tiproxy": "TiProxy",
     "ticdc": "TiCDC",
     "pump": "TiDB Binlog",
     "pdms": "PD's microservices",
-}
+})
 _LIMITS: Final = ("pd.limits.cpu", "pd.limits.memory", "tikv.limits.cpu", "tikv.limits.memory")
 _MOST_SERVERS: Final = 10_000
 # In a config that is a map, Operator has other names for these keys than the servers.
-_RENAMED: Final = {
+_RENAMED: Final = frozendict({
     "auto-compaction-retention-v2": "auto-compaction-retention",
     "tikv-interval": "tick-interval",
     "schedulers-v2": "schedulers",
     "previoud-master-key": "previous-master-key",
-}
+})
 # All names that Operator knows in these tables of a map. Here its gaps change most of what a run tests.
-_KNOWN_IN_MAPS: Final = {
+_KNOWN_IN_MAPS: Final = frozendict({
     "tikv.": (
         *("backup", "coprocessor", "gc", "import", "pd", "pessimistic-txn", "raftdb", "raftstore", "readpool"),
         *("rocksdb", "security", "server", "storage", "panic-when-unexpected-key-or-data", "refresh-config-interval"),
@@ -46,13 +46,13 @@ _KNOWN_IN_MAPS: Final = {
         *("scheduler-pending-write-threshold", "scheduler-worker-pool-size"),
     ),
     "pd.replication.": ("enable-placement-rules", "location-labels", "max-replicas", "strictly-match-label"),
-}
+})
 _MILLISECONDS: Final = ("wait-for-lock-timeout", "wake-up-delay-duration")  # Operator makes numbers of their digits
 _QUANTITY: Final = re.compile(r"\+?((?:\d{1,30}(?:\.\d{0,30})?|\.\d{1,30})(?:[eE][-+]?\d\d?)?)([KMGTPE]i|[numkMGTPE]|)")
-_UNITS: Final = {
+_UNITS: Final = frozendict({
     **{prefix: Fraction(1000) ** power for power, prefix in enumerate([*"num", "", *"kMGTPE"], -3)},
     **{f"{prefix}i": Fraction(1024) ** power for power, prefix in enumerate("KMGTPE", 1)},
-}
+})
 
 
 def read_manifest(documents: list[dict[Any, Any]]) -> Described:

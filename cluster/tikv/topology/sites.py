@@ -18,7 +18,7 @@ from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_amon
 # --two-sites takes these where the files say nothing.
 _USUAL: Final = {"label-key": "site", "primary": "east", "dr": "west", "primary-replicas": 2, "dr-replicas": 1}
 _OF_SITES: Final = (("primary", "primary-replicas"), ("dr", "dr-replicas"))
-_SHORT_WAIT: Final = {"wait-store-timeout": "10s"}  # of --short-timers
+_SHORT_WAIT: Final = frozendict({"wait-store-timeout": "10s"})  # of --short-timers
 
 
 class WantedSites(NamedTuple):

@@ -14,7 +14,7 @@ from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import count, printable
 
-_COMPONENTS: Final = {
+_COMPONENTS: Final = frozendict({
     "tidb_servers": "TiDB",
     "tiflash_servers": "TiFlash",
     "tiproxy_servers": "TiProxy",
@@ -27,7 +27,7 @@ _COMPONENTS: Final = {
     ),
     "tidb_dashboard_servers": "TiDB Dashboard",
     **dict.fromkeys(("monitoring_servers", "grafana_servers", "alertmanager_servers"), "monitoring"),
-}
+})
 SECTIONS: Final = (
     *("global", "monitored", "component_versions", "component_sources", "server_configs", "tikv_servers", "pd_servers"),
     *_COMPONENTS,
@@ -40,10 +40,10 @@ _OF_INSTANCES: Final = (
     *("host", "manage_host", "listen_host", "ssh_port", "imported", "patched", "ignore_exporter", "source", "config"),
     *("deploy_dir", "data_dir", "log_dir", "numa_node", "resource_control", "arch", "os"),
 )
-_INSTANCE_KEYS: Final = {
+_INSTANCE_KEYS: Final = frozendict({
     "tikv": (*_OF_INSTANCES, "port", "status_port", "advertise_addr", "advertise_status_addr", "offline", "numa_cores"),
     "pd": (*_OF_INSTANCES, "name", "client_port", "peer_port", "advertise_client_addr", "advertise_peer_addr"),
-}
+})
 _PINNING: Final = ("numa_node", "numa_cores")
 _META: Final = ("tidb_version", "topology")
 

@@ -18,7 +18,7 @@ lazy from quorumquake.harness.records.orders import Heal, Inject, LabOrder, SetR
 START: Final = "start"
 
 _TERMINAL: Final = "lab.terminal"
-_PORT: Final = {"port": replace(PAGE["port"], help="Port of the lab, if several are running.")}
+_PORT: Final = frozendict({"port": replace(PAGE["port"], help="Port of the lab, if several are running.")})
 _MISTYPED: Final = 0.75  # the likeness to a command from which a word is taken for no workload
 
 

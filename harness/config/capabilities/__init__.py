@@ -30,9 +30,9 @@ _NAMES: Final = (
     "watch",
     "core",
 )
-CAPABILITIES: Final[frozendict[str, Declaration]] = frozendict(
-    {name: import_module(f"{__name__}.{name}").DECLARATION for name in _NAMES}
-)
+CAPABILITIES: Final[frozendict[str, Declaration]] = frozendict({
+    name: import_module(f"{__name__}.{name}").DECLARATION for name in _NAMES
+})
 
 
 @cache

@@ -18,7 +18,8 @@ from quorumquake.nemesis.situation import NotApplicable
 LinkState = Literal["up", "uneven", "lag", "cut"]
 Work = Callable[[], Awaitable[Evidence]]
 
-_CUTS: Final = {"up": (), "uneven": ("one store",), "lag": ("stores",), "cut": ("stores", "others")}  # in force
+# The cuts that are in force in each state of the link.
+_CUTS: Final = frozendict({"up": (), "uneven": ("one store",), "lag": ("stores",), "cut": ("stores", "others")})
 
 
 class DisasterFaults:

@@ -16,12 +16,12 @@ from quorumquake.workloads.payments import Payments
 LINK_DOWN_S: Final = 6.0
 HEARTBEAT: Final = "raftstore.pd-store-heartbeat-tick-interval"
 FLUSH: Final = "log-backup.max-flush-interval"
-_SHORT: Final = {
+_SHORT: Final = frozendict({
     HEARTBEAT: "2s",
     "raftstore.pd-heartbeat-tick-interval": "5s",
     "resolved-ts.advance-ts-interval": "1s",
     FLUSH: f"{FLUSH_MS}ms",
-}
+})
 _AHEAD: Final = ("ahead:10s",)  # the usual prelude of a first site's loss
 # These options restart, move or watch servers that a disaster destroys.
 _RULED_OUT: Final = ("backups", "change-feed", "probes", "record-messages", "keyspace", "driver", "client-source")

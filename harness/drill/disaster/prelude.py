@@ -21,12 +21,12 @@ _LOOK_S: Final = 0.05
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks
 _AHEAD_S: Final = 45  # longer than a new PD needs to start, and less than TiKV's max-ts-drift-allowance
 _ORDERS: Final = 4  # the requests to PD in one step
-_LINK_WORDS: Final = {
+_LINK_WORDS: Final = frozendict({
     "up": "The link was up",
     "uneven": "One store had no link",
     "lag": "The stores were apart",
     "cut": "The link was down",
-}
+})
 
 
 async def reaches(watch: Watch, state: str, limit_s: float) -> bool:

@@ -22,7 +22,8 @@ from quorumquake.harness.records.drill.disasters import DISASTERS, LINKS, ORDERS
 from quorumquake.harness.run.plan import Plan, spec_of
 from quorumquake.workloads.payments import Payments
 
-_WEIGHTS: Final = {"first-site-lost": 4, "majority-lost": 2}  # their timing matters most; the others weigh 1
+# Their timing matters most; the others weigh 1.
+_WEIGHTS: Final = frozendict({"first-site-lost": 4, "majority-lost": 2})
 _PAYMENTS: Final = (3, 5, 20, 40)  # with fewer, a round that pauses its payments has too few for a verdict
 _TICKS_MS: Final = (200, 500, 1000)
 _COMMITS: Final = ("two-phase", "mixed")
@@ -32,12 +33,12 @@ _SHORT_S: Final = (0, 1, 3, 8)
 _STATE_S: Final = 30  # with short timers, PD reaches a state by then, unless the link prevents it
 _BASELINE_S: Final = 10
 # For a state of PD, the states of the link that lead out of it, and the states that follow.
-_WAYS_OUT: Final = {
+_WAYS_OUT: Final = frozendict({
     SYNC: (("cut",), ("async_wait", "async", "async")),
     "async_wait": (("cut",), ("async",)),
     "async": (("up", "lag"), ("sync_recover", SYNC)),
     "sync_recover": (("up", "lag"), (SYNC,)),
-}
+})
 
 
 class Disasters(DeepRun):
@@ -98,9 +99,12 @@ class Disasters(DeepRun):
         }
         if "link-down" in disaster.options:
             options["link-down"] = f"{stream.choice(_SHORT_S[1:])}s"
-        if not disaster.needs_sites and turn.given.keys().isdisjoint(
-            ("topology", "replicas", "pd-config", "placement-rules")
-        ):
+        if not disaster.needs_sites and turn.given.keys().isdisjoint((
+            "topology",
+            "replicas",
+            "pd-config",
+            "placement-rules",
+        )):
             options["kv"] = stream.choice(_STORES)
         drawn = {option: value for option, value in options.items() if option not in turn.given}
         return Recipe(Payments.name, stream.below(2**32), (), drawn, theme=name)

@@ -8,7 +8,7 @@ from typing import Final
 from quorumquake.harness.records.drill.written import WrittenRow
 from quorumquake.nemesis.scenario_faults import read_faults
 
-OWN_ROWS: Final = {path.stem: path for path in sorted(Path(__file__).parent.glob("*.toml"))}
+OWN_ROWS: Final = frozendict({path.stem: path for path in sorted(Path(__file__).parent.glob("*.toml"))})
 
 
 @functools.cache

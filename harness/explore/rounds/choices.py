@@ -37,20 +37,20 @@ API_VERSION: Final = "api-version"
 WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
 _LONG_TICK_MS: Final = 1000
 # To draw a further option, add a line to one of these three tables.
-OF_CLUSTERS: Final[Choices] = {
+OF_CLUSTERS: Final[Choices] = frozendict({
     "replicas": (3, 3, 3, 5),  # --deep adds a spare store
     # A short tick gives more elections; a restart fits into a long lease.
     "tick-ms": (200, 200, 200, 200, 400, _LONG_TICK_MS),
-}
-OF_TRANSACTIONS: Final[Choices] = {
+})
+OF_TRANSACTIONS: Final[Choices] = frozendict({
     "locks": ("optimistic", "pessimistic", "fair", MIXED),
     "commit": ("two-phase", "async", "async", "one-phase", "one-phase", MIXED),
     "read-from": ("leader", "follower", "stale", "safe-ts", "safe-ts", MIXED),
     "staleness": ("1s", "2s", "5s"),
     "value-size": (MIXED, MIXED, "none"),  # long values fill files and regions; short ones allow more operations
     "change-feed": (False, False, True),  # the subscriber takes CPU time, and resolves locks that readers would meet
-}
-OF_WORKLOADS: Final[Mapping[str, Choices]] = {
+})
+OF_WORKLOADS: Final[Mapping[str, Choices]] = frozendict({
     "bank": {
         "accounts": (20, 40),  # with fewer, one delayed request stops all clients
         "scans": ("forward", "both", "reverse"),
@@ -58,7 +58,7 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     },
     TABLE: {"lock_runs": (0, 0, LONG_RUN), ENGINE_MB: (0, 1, 4, 4)},  # 1 MB makes the engine evict by itself
     RAW: {"keys": (8, 8, 100), "batch": (4, 100), "arguments": ("plain", "extreme")},
-}
+})
 NOT_WITH_TABLE: Final = ("value-size", "change-feed", "backups")
 _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 

@@ -19,7 +19,7 @@ class Aim(NamedTuple):
     sort: str
     workloads: Sequence[str] = ()
     nemeses: Sequence[str] = ()
-    options: Mapping[str, Sequence[Any]] = {}
+    options: Mapping[str, Sequence[Any]] = frozendict()
     limits: Sequence[str] = ()
     themes: Sequence[str] = ()
 

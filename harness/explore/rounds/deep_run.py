@@ -43,7 +43,7 @@ from quorumquake.nemesis.process_faults import ClientKill
 from quorumquake.nemesis.registry import NEMESES, names_of
 from quorumquake.reports.words.verdicts import exits_in
 
-_IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True}
+_IN_EVERY_ROUND: Final = frozendict({"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True})
 _CLIENT_KILL_EVERY_S: Final = 30
 
 

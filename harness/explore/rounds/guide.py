@@ -23,7 +23,7 @@ from quorumquake.harness.explore.rounds.states import OF_LOG
 from quorumquake.harness.explore.rounds.tally import Recipe, Round
 
 _CANDIDATES: Final = 12  # recipes for each round
-_WORTH: Final = {1: 9, 2: 2, 3: 1}  # of a rare state, by the number of rounds that have reached it
+_WORTH: Final = frozendict({1: 9, 2: 2, 3: 1})  # of a rare state, by the number of rounds that have reached it
 _LOG_WEIGHT: Final = 10  # a new place in the log predicts new code best; one event can move dozens of metrics
 _STARVED_SHARE: Final = 0.05  # the share of a workload's rounds that may have too few operations
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round

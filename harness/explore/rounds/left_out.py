@@ -49,15 +49,15 @@ class Trigger(NamedTuple):
     finding: str
     what: str
     trials: tuple[Trials, ...]
-    when: Mapping[str, Sequence[Any]] = {}
-    instead: Mapping[str, Any] = {}
+    when: Mapping[str, Sequence[Any]] = frozendict()
+    instead: Mapping[str, Any] = frozendict()
     workload: str = ""
     workload_option: str = ""
     limit: str = ""
     steps: tuple[str, ...] = ()
     requests: tuple[str, ...] = ()
     theme: str = ""
-    harmless_with: Mapping[str, Any] = {}
+    harmless_with: Mapping[str, Any] = frozendict()
 
     def concerns(self, trials: Trials, workload: str) -> bool:
         """Return whether a round with these trials and this workload can have the trigger."""

@@ -12,11 +12,11 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.setting_faults import SettingChange
 
 # For each kind of fault: the parameter that lists failpoints or settings, and a test whether a version ignores a name.
-_NAMED: Final = {
+_NAMED: Final = frozendict({
     FailpointDelay.kind: ("points", lacks),
     FailpointPanic.kind: ("points", lacks),
     SettingChange.kind: ("settings", cannot_change),
-}
+})
 
 
 def oldest(versions: Iterable[str]) -> str:

@@ -8,11 +8,11 @@ from quorumquake.harness.core.text import listed
 WITH_SETTINGS: Final = ("topology", "kv-config", "pd-config", "set", "placement-rules", "pd-priorities")
 WITH_STORE_SETTINGS: Final = ("topology", "kv-config", "set")
 WITH_REPLICAS: Final = ("topology", "kv", "pd-config", "placement-rules")  # they decide how many replicas there are
-_OF_OPTIONS: Final = {
+_OF_OPTIONS: Final = frozendict({
     "rounds with small limits": WITH_SETTINGS,
     "rounds with another API version": WITH_STORE_SETTINGS,
     "rounds with another number of replicas": WITH_REPLICAS,
-}
+})
 
 
 def describe_ruled_out(given: Mapping[str, Any], of_sorts: Mapping[str, Sequence[str]]) -> list[str]:

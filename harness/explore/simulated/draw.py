@@ -25,18 +25,18 @@ _NEMESIS_ONE_IN: Final = (
 )
 
 # What is drawn for each run, by the field of ``RunSpec``.
-_SETTINGS: Final[Mapping[str, Sequence[Any]]] = {
+_SETTINGS: Final[Mapping[str, Sequence[Any]]] = frozendict({
     "nemesis_interval_s": (1.0, 2.0, 3.0, 5.0, 8.0),
     "concurrency": (5, 10, 15, 20),
     "nodes": (3, 4, 5, 7),
     "latency": (1, 3, 10, 30, 60, 100),
-}
-_MODES: Final[Mapping[str, Sequence[Any]]] = {
+})
+_MODES: Final[Mapping[str, Sequence[Any]]] = frozendict({
     "locks": (None, "optimistic", "pessimistic", MIXED),
     "commit": ("two-phase", "async", "one-phase", MIXED),
     "read_from": ("leader", "leader", "follower", "stale", MIXED),
     "staleness_s": (1.0, 5.0, 10.0),
-}
+})
 _TIME_LIMITS_S: Final = (20.0, 40.0, 60.0, 90.0)  # an election takes 10 to 20 s
 _OPERATIONS: Final = (250, 500, 1000)  # of a run without faults
 # Options of workloads that change how often operations meet, not what is promised.

@@ -29,7 +29,7 @@ from quorumquake.harness.records.fuzz.steps import Program, Step
 _HISTORIES: Final = "many-versions"  # stands for the steps ``versions`` that do more than give a key its first value
 _ANY_WAIT: Final = "any-wait"  # stands for the steps ``wait`` that follow no rollback without a record of its own
 # In how many of a hundred programs a kind may occur. All other kinds may occur in all.
-_SHARES: Final = {
+_SHARES: Final = frozendict({
     **dict.fromkeys(("pessimistic", "async", "one-phase", "held", "lost", "long", "delete", "lock-only"), 80),
     **dict.fromkeys(("fair-lock", "tight", "insert", "index", "lose-lock", "records", "subscribe"), 55),
     **dict.fromkeys(
@@ -39,7 +39,7 @@ _SHARES: Final = {
     _ANY_WAIT: 30,
     "waits": 12,
     "flashback": 12,
-}
+})
 _RAW_SHARE: Final = 3
 _CANDIDATES: Final = 6  # for each program that runs
 _EVENTS: Final = ("compact", "compact", "split", "split", "merge", "change-leader", "restart", "safe-point")

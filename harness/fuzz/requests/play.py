@@ -22,7 +22,7 @@ def _set(world: World, step: Step) -> Play[None]:
     yield from ()
 
 
-_OF_CLIENTS: Final[dict[str, Callable[[World, Client, Step], Play[None]]]] = {
+_OF_CLIENTS: Final[frozendict[str, Callable[[World, Client, Step], Play[None]]]] = frozendict({
     "get": reads.get,
     "batch-get": reads.batch_get,
     "scan": reads.scan,
@@ -43,8 +43,8 @@ _OF_CLIENTS: Final[dict[str, Callable[[World, Client, Step], Play[None]]]] = {
     "status": resolver.status,
     "secondaries": resolver.secondaries,
     "resolve": resolver.resolve,
-}
-_OTHERS: Final[dict[str, Callable[[World, Step], Play[None]]]] = {
+})
+_OTHERS: Final[frozendict[str, Callable[[World, Step], Play[None]]]] = frozendict({
     "begin": reads.begin,
     "late": resolver.late,
     "subscribe": events.subscribe,
@@ -64,7 +64,7 @@ _OTHERS: Final[dict[str, Callable[[World, Step], Play[None]]]] = {
     "compact": events.compact,
     "safe-point": events.safe_point,
     **dict.fromkeys(("split", "merge", "change-leader", "restart"), events.change_regions),
-}
+})
 
 
 def settings_of(program: Program) -> frozenset[str]:

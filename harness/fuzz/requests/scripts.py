@@ -10,8 +10,8 @@ from quorumquake.harness.records.fuzz.steps import Step
 _TRIES: Final = 3
 _FURTHER_KEYS: Final = (13, 13, 13, 260)  # TiKV has another path for over 12 mutations, and batches of 256 keys
 _RECORDS: Final = (1, 7, 8, 9, 15, 16, 16, 17, 34)  # of a key; TiKV seeks instead of stepping after 8, 16 or 32
-_MODES: Final = {"pessimistic": 55, "async": 55, "one-phase": 35, "causal": 35, "tight": 25, "long-ttl": 25}
-_TRAITS: Final = {"fast-assertions": 20, "strict-assertions": 20, "replicated": 12, "imported": 4}
+_MODES: Final = frozendict({"pessimistic": 55, "async": 55, "one-phase": 35, "causal": 35, "tight": 25, "long-ttl": 25})
+_TRAITS: Final = frozendict({"fast-assertions": 20, "strict-assertions": 20, "replicated": 12, "imported": 4})
 
 
 def writer(sketch: Sketch) -> Script:

@@ -33,10 +33,10 @@ _TOKEN: Final = re.compile(
 )
 _KEYWORD, _INTEGER, _CLOSE, _OPEN, _STRING, _TAG, _CHARACTER, _OTHER = range(1, 9)
 
-_CLOSING: Final = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
+_CLOSING: Final = frozendict({b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"})
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|[0-7]{1,3}|.)", re.DOTALL)
-_ESCAPES: Final = {"t": "\t", "r": "\r", "n": "\n", "b": "\b", "f": "\f", "\\": "\\", '"': '"'}
-_CHARACTERS: Final = dict(
+_ESCAPES: Final = frozendict({"t": "\t", "r": "\r", "n": "\n", "b": "\b", "f": "\f", "\\": "\\", '"': '"'})
+_CHARACTERS: Final = frozendict(
     zip(("newline", "return", "space", "tab", "backspace", "formfeed"), "\n\r \t\b\f", strict=True)
 )
 _HALF: Final = re.compile("[\ud800-\udfff]")
@@ -45,7 +45,7 @@ _NUMBER: Final = re.compile(
 )
 _TOO_LARGE: Final = 10**DIGITS.most
 _UNFINISHED: Final = "not EDN: a value does not end"
-_CONSTANTS: Final[dict[bytes, Any]] = {b"nil": None, b"null": None, b"true": True, b"false": False}
+_CONSTANTS: Final[frozendict[bytes, Any]] = frozendict({b"nil": None, b"null": None, b"true": True, b"false": False})
 
 
 class EdnError(ValueError):

@@ -39,7 +39,7 @@ _INTEGER: Final = re.compile(rb"0|-?[1-9]\d{0,17}")
 _OPAQUE: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|;[^\n]*|\\.', re.DOTALL)  # a string, a comment or a character
 _TAG: Final = b"#jepsen.history.Op"
 _TAGGED: Final = re.compile(rb"%b(?<![^\s,]%b)(?=\{)" % (re.escape(_TAG), re.escape(_TAG)))
-_WORDS: Final = {b"nil": b"null", b":r,": b'"r",', b":w,": b'"w",', b":append,": b'"append",'}
+_WORDS: Final = frozendict({b"nil": b"null", b":r,": b'"r",', b":w,": b'"w",', b":append,": b'"append",'})
 _LETTERS: Final = b"[]-0123456789\r\n" + b"".join(_WORDS)  # of registers and transactions with integers
 _VECTORS: Final = bytes(_COMMA if byte == _SPACE else byte if byte in _LETTERS else _SPOILT for byte in range(256))
 _KEY: Final = b"=v="

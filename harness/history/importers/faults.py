@@ -18,7 +18,7 @@ _CUTS: Final = ("partition", "isolate", "cut", "split", "disconnect", "drop")
 _SKEWS: Final = ("bump", "strobe", "skew", "scramble", "jump")
 
 # The first word of operations that end faults, with those of the ones that begin them.
-_ENDS: Final[Mapping[str, tuple[str, ...]]] = {
+_ENDS: Final[Mapping[str, tuple[str, ...]]] = frozendict({
     "start": (*_KILLS, "stop"),
     "restart": (*_KILLS, "stop"),
     "stop": ("start", "begin"),
@@ -30,22 +30,31 @@ _ENDS: Final[Mapping[str, tuple[str, ...]]] = {
     "reconnect": _CUTS,
     "reset": (*_SKEWS, "slow", "flaky"),
     "fast": ("slow", "flaky"),
-}
+})
 _OF_ONE_THING: Final = ("start", "restart", "stop", "end")  # ``start-pd`` does not end ``kill-kv``
 _UNDO: Final = ("del", "delete", "remove", "undo", "clear", "stop", "end", "heal", "reset")  # ``del-X`` ends ``X``
 _BEGINS: Final = (*_KILLS, *_CUTS, *_SKEWS, "begin", "pause", "freeze", "suspend", "slow", "flaky")
 _HARMLESS: Final = ("check", "noop", "log", "sleep", "status", "wait")
 # ``start-X`` begins these, but it ends that a server X is down.
-_FAULTS: Final = frozenset(
-    (*_BEGINS, "packet", "packets", "latency", "loss", "delay", "clock", "drift", "ring", "halves")
-)
+_FAULTS: Final = frozenset((
+    *_BEGINS,
+    "packet",
+    "packets",
+    "latency",
+    "loss",
+    "delay",
+    "clock",
+    "drift",
+    "ring",
+    "halves",
+))
 
 # What a fault is, if its name is only ``start``, by words in the values.
-_KINDS_IN_VALUES: Final = {
+_KINDS_IN_VALUES: Final = frozendict({
     "isolated": "partition", "cut off": "partition", "partition": "partition", "healed": "partition",
     "fully connected": "partition", "killed": "kill", "paused": "pause", "resumed": "pause", "latency": "latency",
     "clock": "clock", "skew": "clock",
-}  # fmt: skip
+})  # fmt: skip
 _OF_DATA: Final = ("reset", "drop", "begin", "end", "bump", "split", "recover")  # clients do these, too
 _UNNAMED: Final = "unnamed fault"
 _MOST: Final = 200  # names; no nemesis has so many

@@ -27,7 +27,7 @@ from quorumquake.harness.history.importers.records import UNDERSTOOD
 from quorumquake.harness.history.importers.spreadsheet.dates import instant_of
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
 
-_STANDARD: Final = {"operation": "f", "value": "value", "key": "key", "time": "time", "error": "error"}
+_STANDARD: Final = frozendict({"operation": "f", "value": "value", "key": "key", "time": "time", "error": "error"})
 _SHAPES: Final = 1000  # sets of names whose meaning is remembered
 _WATCHED: Final = 256  # fields whose values are compared
 

@@ -15,7 +15,7 @@ from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 
 _BLOCK: Final = 1 << 20  # bytes to read at once
-_BRACKETS: Final = {b"[": b"]", b"(": b")"}
+_BRACKETS: Final = frozendict({b"[": b"]", b"(": b")"})
 _HALF: Final = re.compile(rb"\\u[dD][89abAB]..(?!\\u[dD][c-fC-F])")  # half a character; the other half is missing
 _NEXT: Final = re.compile(rb"\n[ \t\r\f\v,]*+(?:#jepsen[^\s{]*+)?\{")
 

@@ -12,7 +12,7 @@ from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.history.importers.words import OPERATIONS, operation_of, plain
 
 # The usual names of each field, without spaces and punctuation. The first one is what ``--columns`` calls it.
-_NAMES: Final = {
+_NAMES: Final = frozendict({
     "process": "process proc processid pid client clientid clientname worker workerid workername thread threadid "
     "threadname tid session sessionid connection conn actor goroutine",
     "operation": "operation op f function func action command cmd method verb optype operationtype operationname",
@@ -33,12 +33,12 @@ _NAMES: Final = {
     "amount": "amount delta",
     "date": "",
     "node": "node server host replica region",
-}
+})
 ROLES: Final = tuple(_NAMES)
-_ROLE_OF: Final = {name: role for role, names in _NAMES.items() for name in names.split()}
+_ROLE_OF: Final = frozendict({name: role for role, names in _NAMES.items() for name in names.split()})
 _INSTANT: Final = ("start", "end")
 # Names with several meanings. A column gets the first one that no other column has, and that its cells allow.
-_EITHER: Final = {
+_EITHER: Final = frozendict({
     **dict.fromkeys(("type", "event"), ("operation", "outcome")),
     **dict.fromkeys(("request", "call"), ("operation", "start")),
     **dict.fromkeys(("response", "return", "returned", "ret"), ("end", "outcome", "output")),
@@ -48,22 +48,22 @@ _EITHER: Final = {
     "from": ("from", "start"),
     "to": ("to", "end"),
     **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when", "t", "clock"), _INSTANT),
-}
+})
 # What ``--columns`` takes besides names of fields and of operations.
-SETTINGS: Final = {"order": ("times", "rows"), "missing": ("fail", "absent"), "unclear": ("info", "ok"),
+SETTINGS: Final = frozendict({"order": ("times", "rows"), "missing": ("fail", "absent"), "unclear": ("info", "ok"),
                    "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
-                   "sums": ("ignored",), "written": ("invocation", "completion")}  # fmt: skip
-_UNITS: Final = {
+                   "sums": ("ignored",), "written": ("invocation", "completion")})  # fmt: skip
+_UNITS: Final = frozendict({
     "s": "s sec secs second seconds",
     "ms": "ms msec msecs milli millis millisecond milliseconds",
     "us": "us µs μs usec micro micros microsecond microseconds",
     "ns": "ns nsec nano nanos nanosecond nanoseconds",
-}
-UNIT_OF: Final = {name: unit for unit, names in _UNITS.items() for name in names.split()}
+})
+UNIT_OF: Final = frozendict({name: unit for unit, names in _UNITS.items() for name in names.split()})
 _OF_TIMES: Final = {"t", "time", "timestamp", "ts", "at", "date", "datetime", "utc", "epoch", "unix", "in", "since"}
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-zµμ]+|\d+")
 # Words in the names of fields that are not read. The last such word says what a field is about.
-_HINTS: Final = {
+_HINTS: Final = frozendict({
     "key": "key doc document entity resource path var variable reg queue counter set lock account topic bucket "
     "collection coll database db schema ns namespace space table tenant object obj item register record",
     "output": "answer reply retval got res resp response result output returned",
@@ -74,8 +74,8 @@ _HINTS: Final = {
     "note comment remark exception error err final phase stage mode consistency isolation term epoch revision rev "
     "version bytes size client thread worker process session conn connection op operation call invocation "
     "correlation rid reqid requestid traceid nonce row retried cached",
-}
-_HINT_OF: Final = {word: hint for hint, words in _HINTS.items() for word in words.split()}
+})
+_HINT_OF: Final = frozendict({word: hint for hint, words in _HINTS.items() for word in words.split()})
 _REMARK: Final = re.compile(r"(?i)(n|node|server|host|replica|req|request)[-_]?\d+|[\w.:/-]+:\d{2,5}|\d+(\.\d+){3}")
 KEYS: Final = ("key", "key?", "namespace")  # the roles of fields that say which object is meant
 SKIP: Final = "skip"  # in ``--columns``: operations that are left out

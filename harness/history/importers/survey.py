@@ -32,7 +32,13 @@ _MAX: Final = 2**63 - 1
 _RETURN: Final = frozenset(("return", "response", "complete", "completion"))  # types that leave the outcome open
 _WITH_VALUES: Final = frozenset(("write", "cas", "add", "insert", "append", "enqueue"))
 _CHANGES: Final = _WITH_VALUES | {"acquire", "release", "delete"}
-_JSON_TYPES: Final = {float: "a fraction", bool: "a boolean", list: "a list", dict: "a map", str: "a string"}
+_JSON_TYPES: Final = frozendict({
+    float: "a fraction",
+    bool: "a boolean",
+    list: "a list",
+    dict: "a map",
+    str: "a string",
+})
 
 
 class Draft(msgspec.Struct, array_like=True, gc=False):

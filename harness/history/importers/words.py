@@ -14,7 +14,7 @@ def _set(words: str) -> frozenset[str]:
 
 
 # The other names of each operation, as ``plain`` spells them.
-_SYNONYMS: Final = {
+_SYNONYMS: Final = frozendict({
     "read": "r get select lookup load fetch finalread smembers",
     "write": "w put set update store upsert",
     "delete": "del remove",
@@ -28,9 +28,9 @@ _SYNONYMS: Final = {
     "txn": "transaction",
     "timestamp": "ts",
     **dict.fromkeys(("append", "insert", "drain", "transfer", "generate"), ""),
-}
+})
 OPERATIONS: Final = tuple(_SYNONYMS)
-_OPERATION_OF: Final = {name: word for word, names in _SYNONYMS.items() for name in (word, *names.split())}
+_OPERATION_OF: Final = frozendict({name: word for word, names in _SYNONYMS.items() for name in (word, *names.split())})
 RETURNS: Final = _set("read dequeue drain")  # these return what others wrote
 IDS: Final = _set("generate timestamp")
 BOUNDS: Final = _set("begin start commit rollback abort")  # of transactions

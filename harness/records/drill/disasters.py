@@ -51,14 +51,14 @@ class Disaster(NamedTuple):
         return ("prelude", "short-timers", *own.get(self.hits, ()))
 
 
-DISASTERS: Final = {
+DISASTERS: Final = frozendict({
     "second-site-lost": Disaster("The second site is lost", "second site"),
     "second-site-cut-off": Disaster("The second site is cut off", "second site", kills=False),
     "first-site-lost": Disaster("The first site is lost for good", "first site"),
     "first-site-cut-off": Disaster("The first site is cut off for good", "first site", kills=False),
     "majority-lost": Disaster("Most stores are lost for good", "majority"),
     "cluster-lost": Disaster("The whole cluster is lost", "all"),
-}
+})
 
 
 def disaster_among(failures: Iterable[str] | None) -> Disaster | None:

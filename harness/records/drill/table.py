@@ -13,7 +13,7 @@ DRILL_CHECKER: Final = "drill"
 BASELINE: Final = "baseline"
 ROW_NAME: Final = r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}"
 # Our own rows in their order, with their titles. The rows of a user's files follow them.
-FAILURES: Final = {
+FAILURES: Final = frozendict({
     "store-dies": "A store dies",
     "store-freezes": "A store freezes",
     "store-cut-off": "A store is cut off",
@@ -29,7 +29,7 @@ FAILURES: Final = {
     "graceful-restart": "All servers hand over and restart in turn",
     "zone-lost": "A zone is lost",
     "upgrade": "All servers are upgraded",
-} | {name: disaster.title for name, disaster in DISASTERS.items()}
+}) | {name: disaster.title for name, disaster in DISASTERS.items()}
 
 
 class Seconds(msgspec.Struct, frozen=True):

@@ -25,7 +25,7 @@ _READS: Final = ("read-committed", "check-ts")
 _LOCKS: Final = ("values", "existence", "absent", "lock-if-exists", "fair-lock", "shared-lock", "waits", "old-ts")
 
 # The calls of a client. A step names the client in ``txn``.
-OF_CLIENTS: Final = {
+OF_CLIENTS: Final = frozendict({
     "begin": (*_MODES, "fast-assertions", "strict-assertions", "replicated", "imported", *OF_READERS),
     "get": (*_READS, "commit-ts"),
     "batch-get": (*_READS, "commit-ts"),
@@ -48,21 +48,21 @@ OF_CLIENTS: Final = {
     "secondaries": FAULTS,
     "resolve": ("primary", "whole-region", "unlock-region", *FAULTS),
     "late": ("of-lock", "of-unlock", "of-prewrite", "of-decision", "of-other"),
-}
+})
 # The calls of a subscriber, whose number is in ``txn``.
-OF_SUBSCRIBERS: Final = {
+OF_SUBSCRIBERS: Final = frozendict({
     "subscribe": ("from-now", "filter-loop", "wide", "brief", "unforgiving", *MOMENTS),
     "unsubscribe": (),
-}
-RAW: Final = {
+})
+RAW: Final = frozendict({
     "raw-put": ("long", "atomic", "ttl", "expiring"),
     "raw-get": ("ttl",),
     "raw-delete": ("atomic", "range"),
     "raw-scan": ("reverse", "key-only", "ranges", "checksum"),
     "raw-swap": ("absent", "outdated", "ttl"),
-}
+})
 # These end a stretch of the program, and cost from a fraction of a second to many seconds.
-EVENTS: Final = {
+EVENTS: Final = frozendict({
     "wait": ("unforgiving",),
     "compact": ("bottommost",),
     "safe-point": MOMENTS,
@@ -70,8 +70,8 @@ EVENTS: Final = {
     "merge": (),
     "change-leader": (),
     "restart": (),
-}
-OF_NOBODY: Final = {
+})
+OF_NOBODY: Final = frozendict({
     "set": SETTINGS,
     "tick": ("millisecond",),
     "versions": ("lock-only", "rolled-back", "delete", "long"),
@@ -80,8 +80,8 @@ OF_NOBODY: Final = {
     "flashback": ("twice", "unforgiving", *MOMENTS),
     **RAW,
     **EVENTS,
-}
-FLAGS_OF_CALL: Final = {**OF_CLIENTS, **OF_SUBSCRIBERS, **OF_NOBODY}
+})
+FLAGS_OF_CALL: Final = frozendict({**OF_CLIENTS, **OF_SUBSCRIBERS, **OF_NOBODY})
 KINDS: Final = frozenset({*FLAGS_OF_CALL, *(flag for flags in FLAGS_OF_CALL.values() for flag in flags)})
 # The calls in whose steps ``of`` is a number of keys or versions. In all others, it names a client.
 COUNTED: Final = frozenset({"scan", "scan-lock", "lock", "write", "versions", "raw-scan"})

@@ -43,7 +43,7 @@ COMMITS: Final = ("", "async", "one-phase", "pipelined")
 REQUESTS: Final = ("decision", "prewrite", "lock", "read")  # a decision is a commit or a rollback
 REPEATABLE: Final = ("lock", "prewrite", "decision")  # in the order in which a transaction sends them
 
-MODES_OF_CALL: Final = {
+MODES_OF_CALL: Final = frozendict({
     **dict.fromkeys(READS, SOURCES),
     **dict.fromkeys((*ENDS, *FAULTS, *_OF_NO_TXN), ("",)),
     **dict.fromkeys(WRITES, ("", UNDONE)),
@@ -53,7 +53,7 @@ MODES_OF_CALL: Final = {
     "fair-lock": ("", "values", UNDONE),
     "repeat": REPEATABLE,
     "commit": COMMITS,
-}
+})
 _ONE_KEY: Final = ("get", *WRITES, "lock-if-exists", "split", "change-leader", *HISTORIES, SUBSCRIBE)
 
 

@@ -12,13 +12,13 @@ Kind = Literal[
     "member", "route", "agreement", "read", "safe-ts",
 ]  # fmt: skip
 # The kinds of the first look, which writes nothing, and what one probe of each is called.
-WITHOUT_WRITE: Final[dict[str, str]] = {
+WITHOUT_WRITE: Final[frozendict[str, str]] = frozendict({
     "member": "member of PD",
     "route": "region in PD",
     "agreement": "replica",
     "read": "read",
     "safe-ts": "safe timestamp",
-}
+})
 Subject = tuple[Kind, int, str]  # an attempt's kind, region and name
 LockState = Literal[
     "untried",  # the probes must not resolve it yet, or have no client for that

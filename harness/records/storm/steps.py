@@ -12,7 +12,7 @@ PARTS: Final = "abc"  # of a range, in the order of their keys
 _SOME: Final = r"(?P<parts>[abc]{1,3})"
 _STORE: Final = r"(?P<store>[1-9])"
 # For each verb, the pattern of its other words, and an example of them.
-_FORMS: Final[dict[str, tuple[str, str]]] = {
+_FORMS: Final[frozendict[str, tuple[str, str]]] = frozendict({
     "split": (r"(?P<parts>[bc])", "b"),
     **dict.fromkeys(("merge", "start-merge"), (r"(?P<parts>a b|b a|b c|c b)", "a b")),
     **dict.fromkeys(("voter", "learner", "remove", "lead"), (f"{_SOME} {_STORE}", "ab 2")),
@@ -22,7 +22,7 @@ _FORMS: Final[dict[str, tuple[str, str]]] = {
         ("lose", "hold"), (f"{_SOME} (?P<way>to|from|at) {_STORE}(?P<messages>(?: .+)?)", "ab to 2 append")
     ),
     **dict.fromkeys(("reconnect", "deliver", "wait", "idle"), ("", "")),
-}
+})
 
 
 class StormStep(NamedTuple):

@@ -15,14 +15,14 @@ SELECT: Final = "select"
 PARTS: Final = "parts"
 
 QueryKind = Literal["rows", "accounts", "sum", "index", "index-sum", "lookup"]
-KIND_WORDS: Final[dict[QueryKind, str]] = {
+KIND_WORDS: Final[frozendict[QueryKind, str]] = frozendict({
     "rows": "scan of the table",
     "accounts": "scan of the table's keys",
     "sum": "sum over the table",
     "index": "scan of the index",
     "index-sum": "sum over the index",
     "lookup": "index lookup",
-}
+})
 
 
 class Query(msgspec.Struct, frozen=True, omit_defaults=True):

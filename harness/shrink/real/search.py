@@ -46,7 +46,7 @@ class Repeat(NamedTuple):
     """
 
     failed: bool | None
-    suspicion: Mapping[str, float] = {}
+    suspicion: Mapping[str, float] = frozendict()
     folder: str = ""
     unused_s: float = 0.0
 

@@ -40,12 +40,12 @@ _INHERITED: Final = (
     *CLIENT,  # a stored run has only placeholders for commands
 )
 # The modes of transactions that ``mixed`` stands for, the plainest first.
-_MODES: Final = {
+_MODES: Final = frozendict({
     "commit": ("two-phase", "async", "one-phase"),
     "read-from": ("leader", "follower", "stale"),
     "locks": ("optimistic", "pessimistic"),
-}
-_WITHOUT_SETTING: Final = {
+})
+_WITHOUT_SETTING: Final = frozendict({
     "vary-settings": False,
     "small-limits": "",
     "kv-config": "",
@@ -54,7 +54,7 @@ _WITHOUT_SETTING: Final = {
     "value-size": NONE,
     "change-feed": False,
     "deep": False,
-}
+})
 # The kinds that need disks, although their nemesis alone gives the nodes none.
 _NEED_DISKS: Final = {kind.name for row in TABLE if not needs_disks(row.name) for kind in row.kinds if kind.disk}
 

@@ -115,9 +115,12 @@ def lowest_walk(n, graph):
         return False
 
     order = {"process", "realtime"}
-    for lowest, (allowed, calm_only) in enumerate(
-        [({WW} | order, False), ({WW, WR} | order, False), ({WW, WR, RW} | order, True), ({WW, WR, RW} | order, False)]
-    ):
+    for lowest, (allowed, calm_only) in enumerate([
+        ({WW} | order, False),
+        ({WW, WR} | order, False),
+        ({WW, WR, RW} | order, True),
+        ({WW, WR, RW} | order, False),
+    ]):
         if closes(allowed, calm_only):
             return lowest
     return 4

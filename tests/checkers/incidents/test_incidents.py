@@ -25,9 +25,12 @@ def judged(tmp_path):
         for number, (f, value, *more) in enumerate(operations):
             common = {"process": number, "f": f, "value": value}
             entries.append({**common, "type": "invoke", "time": number * SECOND})
-            entries.append(
-                {**common, "type": "ok", "time": number * SECOND + SECOND // 10, **(more[0] if more else {})}
-            )
+            entries.append({
+                **common,
+                "type": "ok",
+                "time": number * SECOND + SECOND // 10,
+                **(more[0] if more else {}),
+            })
         path = tmp_path / "history.jsonl"
         path.write_text("".join(json.dumps({"index": 100 + at, **each}) + "\n" for at, each in enumerate(entries)))
         return judge_file(path, **options)[0]

@@ -189,14 +189,12 @@ class Chaos:
             done[place] = [f, key, rng.choice([None, *range(1, self.next_value[key] + 1)])]
         else:
             given = list(value)
-            rng.choice(
-                [
-                    given.reverse,
-                    given.clear,
-                    lambda: given.append(rng.randint(1, 6)),
-                    lambda: given.pop(0) if given else 0,
-                ]
-            )()
+            rng.choice([
+                given.reverse,
+                given.clear,
+                lambda: given.append(rng.randint(1, 6)),
+                lambda: given.pop(0) if given else 0,
+            ])()
             done[place] = [f, key, given]
         return done
 

@@ -34,12 +34,10 @@ class Bed:
         self.lab = NetworkLab(3)
         self.nodes = {node.name: node for node in self.lab.nodes}
         server = [sys.executable, "-I", "-S", "-c", TELLS_ITS_PID]
-        self.cluster = HostCluster(
-            [
-                ProcessHost(n.name, "db", n.address, PORT, namespace=f"/proc/{n.pid}/ns/net", server=server)
-                for n in self.lab.nodes
-            ]
-        )
+        self.cluster = HostCluster([
+            ProcessHost(n.name, "db", n.address, PORT, namespace=f"/proc/{n.pid}/ns/net", server=server)
+            for n in self.lab.nodes
+        ])
         self._runner = asyncio.Runner()
 
     def do(self, work):

@@ -25,20 +25,18 @@ TARGETS = ["kv1", "kv2", "kv3", "pd1", "pd2", "pd-leader", "most-leaders", "regi
 def random_order(draw):
     on, seconds = draw.choice(TARGETS), draw.choice([None, 0.3, 1, 2.5, 12])
     lasting = partial(inject, on=on, seconds=seconds, confirmed=True)
-    return draw.choice(
-        [
-            *map(lasting, ("kill", "pause", "partition", "clock-skew", "disk-latency")),
-            lasting("partition", to=draw.choice(["kv4", "pds", "clients"]), direction=draw.choice(["in", "both"])),
-            lasting("network", loss_ppm="100000"),
-            lasting("delay", to="kv5"),
-            inject(draw.choice(["leader-transfer", "split", "pd-transfer"])),
-            Heal(id=draw.randint(1, 4)),
-            Heal(),
-            SetRate(rate=draw.choice([1, 3.3, 4, 8])),
-            WaitFor(wait={"state": draw.choice(["leaders-left", "log-behind"]), "on": "kv1"}),
-            WriteNote(text="a note"),
-        ]
-    )
+    return draw.choice([
+        *map(lasting, ("kill", "pause", "partition", "clock-skew", "disk-latency")),
+        lasting("partition", to=draw.choice(["kv4", "pds", "clients"]), direction=draw.choice(["in", "both"])),
+        lasting("network", loss_ppm="100000"),
+        lasting("delay", to="kv5"),
+        inject(draw.choice(["leader-transfer", "split", "pd-transfer"])),
+        Heal(id=draw.randint(1, 4)),
+        Heal(),
+        SetRate(rate=draw.choice([1, 3.3, 4, 8])),
+        WaitFor(wait={"state": draw.choice(["leaders-left", "log-behind"]), "on": "kv1"}),
+        WriteNote(text="a note"),
+    ])
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + 3 * SEEDS))

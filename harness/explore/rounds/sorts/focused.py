@@ -26,7 +26,7 @@ from quorumquake.nemesis.schedule import Schedule
 # An operation on a register needs only one region, and the spare clients go on while others wait for that region.
 _WORKLOAD: Final = "register"
 _WORKLOAD_OPTIONS: Final = {"keys": 12, "read_share": 50}
-_LOAD: Final[Choices] = {
+_LOAD: Final[Choices] = frozendict({
     "concurrency": (40,),
     "rate": (60,),
     "pd": (1,),
@@ -34,7 +34,7 @@ _LOAD: Final[Choices] = {
     "tick-ms": (200,),
     "value-size": ("none",),
     "change-feed": (False,),
-}
+})
 
 
 class Focus(msgspec.Struct, frozen=True):
@@ -52,11 +52,11 @@ class Focus(msgspec.Struct, frozen=True):
     options: Choices = {}
     nemeses: tuple[str, ...] = (RAFT,)
     needs: tuple[str, ...] = ()
-    settings: Mapping[str, Any] = {}
+    settings: Mapping[str, Any] = frozendict()
 
 
 # By the kind of the repeated fault, which is the theme of the round.
-FOCUSES: Final = {
+FOCUSES: Final = frozendict({
     "raft-hand-over": Focus(5, {"read-from": ("follower",)}),
     "raft-slow-disk": Focus(
         12,
@@ -80,7 +80,7 @@ FOCUSES: Final = {
         settings={"raftstore.hibernate-regions": False},
     ),
     "raft-kill": Focus(6),
-}
+})
 
 
 class Focused(DeepRun):

@@ -40,7 +40,7 @@ _OF_READ_INDEX: Final = (
     Exposure("follower", "register"),
     Exposure("follower", "register", "delay"),
 )
-_EXPOSURES: Final = dict.fromkeys(OF_TRANSACTIONS, _OF_ATOMICITY) | {
+_EXPOSURES: Final = frozendict.fromkeys(OF_TRANSACTIONS, _OF_ATOMICITY) | {
     "read-index": _OF_READ_INDEX,
     "read-index-term": _OF_READ_INDEX,
     "safe-ts": (Exposure("safe-ts"), Exposure("safe-ts", "register"), Exposure("safe-ts", "bank", "requests")),

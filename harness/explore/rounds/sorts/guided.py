@@ -25,7 +25,8 @@ from quorumquake.nemesis.registry import CHURN, RAFT
 
 # Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
 _RAFT_AND_CHURN: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
-_LEAST_WORK: Final = {"replicas": 3, "change-feed": False, "accounts": 20}  # these values load the stores least
+# These values load the stores least.
+_LEAST_WORK: Final = frozendict({"replicas": 3, "change-feed": False, "accounts": 20})
 
 _FRESH_ONE_IN: Final = 2  # one round in two is no variant, so that the search does not stay near its first rounds
 _NEW_NEMESES_ONE_IN: Final = 3  # one variant in three gets new nemeses, and keeps the seed and so the settings

@@ -31,8 +31,8 @@ from quorumquake.nemesis.registry import FAULTS, select, why_unavailable
 from quorumquake.nemesis.situation import PD, TIKV
 
 _EARLIER_NEMESES: Final = (0, 1, 1, 2, 2)  # how many nemeses act before the outage
-_CLUSTER: Final = {"tick-ms": 200, "replicas": 3}  # the shortest bound; PD has three members by default
-_HIBERNATES: Final = {"raftstore.hibernate-regions": True}
+_CLUSTER: Final = frozendict({"tick-ms": 200, "replicas": 3})  # the shortest bound; PD has three members by default
+_HIBERNATES: Final = frozendict({"raftstore.hibernate-regions": True})
 
 
 class Theme(msgspec.Struct, frozen=True):
@@ -46,8 +46,8 @@ class Theme(msgspec.Struct, frozen=True):
 
     kind: str
     role: str
-    parameters: Mapping[str, Any] = {}
-    settings: Mapping[str, Any] = {}
+    parameters: Mapping[str, Any] = frozendict()
+    settings: Mapping[str, Any] = frozendict()
 
     @property
     def fault(self) -> Outage:
@@ -66,7 +66,7 @@ class Theme(msgspec.Struct, frozen=True):
 
 
 # Tallies store these names. Adjacent entries differ in kind or target, so that a short search has several kinds.
-OUTAGES: Final = {
+OUTAGES: Final = frozendict({
     "a store's disk hangs": Theme("outage-disk-stall", TIKV, settings={**_HIBERNATES, HANG_TIMEOUT: NEVER_ENDS}),
     "a store is replaced": Theme("outage-replace-store", TIKV),
     "PD's disk hangs": Theme("outage-disk-stall", PD, {"log": "hangs"}),
@@ -85,7 +85,7 @@ OUTAGES: Final = {
     "PD's disk is full": Theme("outage-disk-full", PD),
     "a store sends nothing": Theme("outage-partition", TIKV, {"lost": "out"}, _HIBERNATES),
     "PD's disk crawls": Theme("outage-disk-slow", PD),
-}
+})
 
 
 class WithOutage(DeepRun):

@@ -18,7 +18,7 @@ from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.nemesis.registry import names_of
 
 FUZZ: Final = "fuzz"  # stands for the workload in tallies and reports
-_OPTIONS: Final = {"extremes": True}
+_OPTIONS: Final = frozendict({"extremes": True})
 # Each round would meet this mistake of client-go (docs/findings.md).
 _LEFT_OUT_STEPS: Final = ("open-reverse-scan",)
 

@@ -8,7 +8,7 @@ from quorumquake.harness.records.fuzz.request_steps import INDEX, INDEXED, flags
 from quorumquake.harness.records.fuzz.requests import CHECK, LONG, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message
 from quorumquake.harness.records.fuzz.steps import Step
 
-_OPS: Final = {"delete": "Del", "insert": "Insert", "check": CHECK, "lock-only": "Lock"}
+_OPS: Final = frozendict({"delete": "Del", "insert": "Insert", "check": CHECK, "lock-only": "Lock"})
 _MOST_ASYNC_KEYS: Final = 256
 _WINDOW_MS: Final = 2  # for the commit timestamp that a store computes
 

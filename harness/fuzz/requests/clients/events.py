@@ -85,12 +85,10 @@ def wait(world: World, step: Step) -> Play[None]:
     yield from await_locks(world)
     reachable = world.tso()
     if "unforgiving" not in flags_of(step):
-        reachable = min(
-            [
-                reachable,
-                *(client.start - 1 for client in world.clients.values() if _may_block_resolved_ts(world, client)),
-            ]
-        )
+        reachable = min([
+            reachable,
+            *(client.start - 1 for client in world.clients.values() if _may_block_resolved_ts(world, client)),
+        ])
     for start, end in world.regions() if world.subscriptions else ():
         request = {"max_version": reachable, "start_key": start, "end_key": end, "limit": NO_LIMIT}
         locks = single_locks((yield from world.ask("KvScanLock", request, start)).get("locks", ()))

@@ -10,7 +10,7 @@ from quorumquake.harness.records.fuzz.requests import HIGHEST, MILLISECOND_TS, A
 from quorumquake.harness.records.fuzz.steps import Step
 
 _DECIDING: Final = (None, "TTLExpireRollback", "LockNotExistRollback")  # the actions after which the outcome is final
-_LATE_FLAGS: Final = {
+_LATE_FLAGS: Final = frozendict({
     "KvPessimisticLock": "of-lock",
     "KVPessimisticRollback": "of-unlock",
     "KvPrewrite": "of-prewrite",
@@ -18,7 +18,7 @@ _LATE_FLAGS: Final = {
     "KvCommit": "of-decision",
     "KvBatchRollback": "of-decision",
     "KvResolveLock": "of-decision",
-}
+})
 
 
 def scan_lock(world: World, client: Client, step: Step) -> Play[None]:

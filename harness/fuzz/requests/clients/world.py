@@ -14,7 +14,8 @@ type Play[T] = Generator[Ask, Message, T]
 
 # The store computes timestamps slightly above ours, and these must not reach the next millisecond.
 _LAST_LOGICAL: Final = MILLISECOND_TS - 10
-_SOURCES: Final = {"replicated": 1, "imported": 1 << 16}  # TiKV's ``TxnSource``: written by TiCDC; by Lightning
+# TiKV's ``TxnSource``: written by TiCDC; by Lightning.
+_SOURCES: Final = frozendict({"replicated": 1, "imported": 1 << 16})
 
 
 class Skip(Exception):

@@ -31,10 +31,16 @@ _CLOCK: Final = re.compile(
     r"(?:(?<=[+-]\d{4}) (?:[A-Z]{1,5}|[+-]\d{2,4})(?: m=[+-][\d.]+)?| \([\w ]+\))?"  # what Go and JavaScript add
 )
 _MINUTES: Final = re.compile(r"\d{1,2}:\d\d[.,]\d+")  # what Excel shows instead of a time
-_ORDERS: Final = {"year, month, day": (0, 1, 2), "day, month, year": (2, 1, 0), "month, day, year": (2, 0, 1)}
+_ORDERS: Final = frozendict({
+    "year, month, day": (0, 1, 2),
+    "day, month, year": (2, 1, 0),
+    "month, day, year": (2, 0, 1),
+})
 # Hours ahead of UTC. Names that several zones share, such as CST and IST, are not here.
-_ZONES: Final = {"": 0, "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3,
-                 "MSK": 3, "JST": 9, "KST": 9, "EDT": -4, "EST": -5, "MDT": -6, "MST": -7, "PDT": -7}  # fmt: skip
+_ZONES: Final = frozendict({
+    "": 0, "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3,
+    "MSK": 3, "JST": 9, "KST": 9, "EDT": -4, "EST": -5, "MDT": -6, "MST": -7, "PDT": -7,
+})  # fmt: skip
 _Date = tuple[str, str, str, str]  # three numbers, and what separates them
 
 

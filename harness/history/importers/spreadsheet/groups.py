@@ -21,7 +21,7 @@ from quorumquake.harness.history.importers.words import BOUNDS
 
 # What the outcome of a transaction depends on. Each row is one of these; "write" stands for all other operations.
 _STEPS: Final = tuple((f, outcome) for f in ("write", "read", *sorted(BOUNDS)) for outcome in (OK, FAIL, INFO))
-_BITS: Final = {step: 1 << at for at, step in enumerate(_STEPS)}
+_BITS: Final = frozendict({step: 1 << at for at, step in enumerate(_STEPS)})
 
 
 def join_transactions(sheet: Sheet, entries: TableOps, spans: Spans, step: int) -> tuple[TableOps, Spans]:

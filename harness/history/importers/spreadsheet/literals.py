@@ -24,10 +24,10 @@ from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 
 _DECODE: Final = msgspec.json.Decoder().decode
 _EXPONENT: Final = r"([eE][+-]?\d{1,4})?"  # ``Decimal`` cannot compute with much higher ones
-_NUMBER: Final = {
+_NUMBER: Final = frozendict({
     sign: re.compile(rf"[+-]?(?=[.,]?\d)(\d*|[1-9]\d?\d?([{other}'\u2019_\s]\d{{3}})+)([{sign}]\d+)?{_EXPONENT}")
     for sign, other in (".,", ",.")
-}
+})
 OPENING: Final = ("[", "{", "(", "#{", '"')
 _DECIMAL: Final = re.compile(r""""(?:[^"\\]|\\.)*+"?|'[^']*+'?|(?<![\w.+-])(-?\d++\.\d++)(?![\w.])""")
 _MOST_DIGITS: Final = 18

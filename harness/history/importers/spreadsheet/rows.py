@@ -26,7 +26,7 @@ _SEPARATORS: Final = ",;\t|"
 _TOP: Final = 50  # rows among which the header must be
 _SAMPLE: Final = 128  # cells that show whether a column repeats its texts
 _RULE: Final = re.compile(r"[-+:=_ ]*")  # a line below the header, as in Markdown
-_FULL_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # to plain letters and digits
+_FULL_WIDTH: Final = frozendict({code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)})  # to plain letters and digits
 _LINE_END: Final = re.compile(r"\r\n?|\n")
 _PIECE: Final = 1 << 16  # characters; StringIO takes 4 bytes for each
 

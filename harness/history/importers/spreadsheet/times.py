@@ -20,10 +20,10 @@ from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Co
 from quorumquake.harness.history.importers.translation import Doubt
 from quorumquake.harness.history.importers.words import NULLS
 
-_SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
+_SIZES: Final = frozendict({"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3})
 _SINCE_1970: Final = range(1_262_304_000 * SECOND, 2_208_988_800 * SECOND)  # the years 2010 to 2039
 _MOST_DIGITS: Final = 20
-_PLAIN: Final = {sign: re.compile(rf"[0-9]+(?:[{sign}]([0-9]+))?") for sign in ".,"}
+_PLAIN: Final = frozendict({sign: re.compile(rf"[0-9]+(?:[{sign}]([0-9]+))?") for sign in ".,"})
 _NO_TIME: Final = NULLS | {"nat", "na", "-"}
 _LEAST_ROOM: Final = 0.5  # 1 if a process calls without a pause; less is allowed for rounding
 _CLOSE: Final = 20  # with more room, the pauses say nothing about the unit

@@ -20,9 +20,10 @@ FLIP = Damage("table", "flip")
 
 def bed(fourth=UP, voters=(1, 2, 3), status="running"):
     """Return the ability on four stores, their servers, and the disk."""
-    server = AsyncMock(
-        **{"state.return_value": ServerState(status), "alone.return_value": [DamagedFile("7.sst", 9, 1)]}
-    )
+    server = AsyncMock(**{
+        "state.return_value": ServerState(status),
+        "alone.return_value": [DamagedFile("7.sst", 9, 1)],
+    })
     servers = MagicMock(watch=AsyncMock(), kill=AsyncMock(), of=lambda _: [server], __getitem__=lambda *_: server)
     api = AsyncMock()
     api.stores.return_value = [UP, UP, UP, fourth]

@@ -68,9 +68,17 @@ def edn_histories(draw) -> str:
     """Lines of operations, with comments and blank lines between them."""
     count = draw(st.integers(1, 6))
     ops = [draw(edn_ops(index * draw(st.sampled_from([1, 1, 1, 2])))) for index in range(count)]
-    between = st.sampled_from(
-        ["\n", "\n", "\n", " \n", "\n\n", "\n; a comment {:type :ok}\n", " ", "\n#_ {:a 1}\n ", ""]
-    )
+    between = st.sampled_from([
+        "\n",
+        "\n",
+        "\n",
+        " \n",
+        "\n\n",
+        "\n; a comment {:type :ok}\n",
+        " ",
+        "\n#_ {:a 1}\n ",
+        "",
+    ])
     body = "".join(op + draw(between) for op in ops)
     if draw(st.integers(0, 4)) == 0:
         body = " ".join(op.replace("\n", " ") for op in ops)  # all on one line

@@ -95,25 +95,23 @@ def one_by_one(text):
     return blocks
 
 
-PARTS = st.sampled_from(
-    [
-        b"\n",
-        b"}\n{",
-        b"{",
-        b"}",
-        b",",
-        b'"',
-        b" ",
-        b"\r",
-        b"-1",
-        b'"nemesis"',
-        b'"info"',
-        b"null",
-        b"1e3",
-        b"9" * 20,
-        b"\xff",
-    ]
-)
+PARTS = st.sampled_from([
+    b"\n",
+    b"}\n{",
+    b"{",
+    b"}",
+    b",",
+    b'"',
+    b" ",
+    b"\r",
+    b"-1",
+    b'"nemesis"',
+    b'"info"',
+    b"null",
+    b"1e3",
+    b"9" * 20,
+    b"\xff",
+])
 
 
 @pytest.mark.long

@@ -309,9 +309,19 @@ def test_an_operation_of_a_gigabyte_is_not_read(tmp_path):
 
 # Whatever comes.
 
-STRANGE = st.binary(max_size=60) | st.sampled_from(
-    [b"{", b"}", b"[", b'"', b"\n", b":", b"#", b"\\", b"1e999", b";", b"-"]
-)
+STRANGE = st.binary(max_size=60) | st.sampled_from([
+    b"{",
+    b"}",
+    b"[",
+    b'"',
+    b"\n",
+    b":",
+    b"#",
+    b"\\",
+    b"1e999",
+    b";",
+    b"-",
+])
 
 
 @pytest.mark.long
