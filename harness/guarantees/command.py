@@ -31,6 +31,7 @@ from quorumquake.harness.run.servers import options_of_topology
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.conclusion import Conclusion
+from quorumquake.reports.campaigns.many_runs import known_in
 from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import try_writing
@@ -120,6 +121,9 @@ class _Guarantees(Suite):
         folder, common = self.promises.folder, self.promises.common
         table = result.conclusions[PROMISES]
         assert isinstance(table, PromiseTable)
+        if outputs.screen.format == "json":  # the rows do not say that an entry of --known needs attention
+            for warning in filter(None, (entry.warning() for entry in known_in(result.runs.values()))):
+                say(f"warning: {warning}")
         runs = [RunFolder(Path(run.folder)) for run in result.runs.values() if run.folder]
         facts = merged_facts(map(run_facts, runs)) | run_facts(RunFolder(folder))
         options = public_options({name: common[name] for name in common if name not in ("out", *facts)})

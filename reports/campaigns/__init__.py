@@ -1,4 +1,5 @@
-"""What all commands with many runs show: the outcomes of trials, their findings, and output for CI.
+"""What all commands with many runs show: the outcomes of trials, and their findings.
 
-Each trial returns the ``RunOutcome`` of ``trial.py``. ``findings.py`` prints the list of findings of every search.
+Each trial returns the ``RunOutcome`` of ``trial.py``, and ``conclusion.py`` has the verdicts on several trials.
+``suite.py`` builds the document from both. ``findings.py`` has the notes on the findings of every search.
 """

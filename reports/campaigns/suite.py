@@ -157,7 +157,7 @@ def _facts(result: SuiteResult, bad: Sequence[str]) -> Iterator[Block]:
     yield Fact("tested", result.tested)
     yield from coverage_facts(runs)
     for phrase in result.unavailable:  # the screen has shown them before the first run
-        yield Fact("not here", phrase, level=Level.SUMMARY)
+        yield Fact("not tested", f"faults that this cluster lacks: {phrase}", level=Level.SUMMARY)
     if parents := [Path(run.folder).parent for run in runs if run.folder]:
         yield Command("index", command_text("report", str(result.index or os.path.commonpath(parents) or ".")))
 

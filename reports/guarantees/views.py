@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Self
 
 from quorumquake.harness.config.option_table import DOCKER
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.campaigns.conclusion import Conclusion
@@ -28,21 +28,22 @@ from quorumquake.reports.document.model import (
 from quorumquake.reports.guarantees.result import NOT_APPLICABLE, NOT_TESTED, WITHOUT_FAULTS, GuaranteeRow
 
 PROMISES: Final = "promises"  # the name of the table in a suite
+_CODES: Final = frozendict(holds=ExitCode.VALID, broken=ExitCode.ANOMALY)
 _STATES: Final = frozendict({"holds": "passed", "broken": "failure", NOT_APPLICABLE: "skipped"})
 
 
 class PromiseTable(Conclusion, kw_only=True):
-    """The verdict on each promise. The table is unknown if a promise was not tested, or none is applicable."""
+    """The verdict on each promise. The worst one decides, and the table is unknown if none is applicable."""
 
     rows: list[GuaranteeRow]
 
     @classmethod
     def of(cls, rows: list[GuaranteeRow]) -> Self:
-        """Return the table of these rows. Each run has its own exit code, so a broken promise needs none here."""
-        verdicts = {row.verdict for row in rows}
-        code = ExitCode.UNKNOWN if NOT_TESTED in verdicts or verdicts == {NOT_APPLICABLE} else ExitCode.VALID
-        untested = " ".join(f"{row.name}: {row.reason}" for row in rows if row.verdict == NOT_TESTED)
-        return cls(code, "", headline(rows), untested, rows=rows)
+        """Return the table of these rows."""
+        applicable = [row for row in rows if row.verdict != NOT_APPLICABLE]
+        code = worst_code(_CODES.get(row.verdict, ExitCode.UNKNOWN) for row in applicable)
+        reasons = " ".join(f"{row.name}: {row.reason}" for row in applicable if row.verdict != "holds")
+        return cls(code, "", headline(rows), reasons, rows=rows)
 
     def clause(self) -> str:
         """Name the first broken promise, or count those that hold."""

@@ -165,6 +165,14 @@ def test_duplicates_aborted_values_and_unanswered_ingests_are_no_fault(record):
     assert judge(record).valid is True
 
 
+def test_the_verdict_carries_the_worst_lag_for_the_limit_of_a_gate(record):
+    verdict = judge(record)
+    worst_s = max(lag for _, lag in verdict.details["lags_ns"]) / 1e9
+    assert Results(verdicts=[verdict]).measures() == {"backup-lag": worst_s}
+    assert worst_s > 0
+    assert not judge(record, has_log=False).measures
+
+
 def forget_outcome(record, row):
     return [entry for entry in record if not (isinstance(entry, Outcome) and entry.start_ts == row.start_ts)]
 

@@ -30,7 +30,7 @@ def _in_empty_folder(tmp_path, monkeypatch):
         "compare a b --out",
         "selftest --table",
         "soak --tally",
-        *(f"{each} --junit" for each in ("run bank", "gate g", "drill", "explore", "fuzz", "past-bugs")),
+        *(f"{each} --junit" for each in ("run bank", "gate g", "drill", "explore", "fuzz", "past-bugs", "guarantees")),
     ],
 )
 def test_a_file_of_another_kind_stays(command):
