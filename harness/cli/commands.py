@@ -274,9 +274,20 @@ def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
     if search:
         return load("cli.search_folders").write_search_report(search)
     for run in find_runs(path if path.is_dir() else path.parent):
-        if warning := unverifiable(run, read_results(run)):
-            say(f"warning: {run.path}: {warning}")
+        _report_linked_run(run)
     return load(_DRILLS).write_drill_report(path)
+
+
+def _report_linked_run(run: RunFolder) -> None:
+    """Write the report of a drill's run if it is missing, because the page of the drill links to it."""
+    results = read_results(run)
+    if warning := unverifiable(run, results):
+        say(f"warning: {run.path}: {warning}")
+    if results.stage == "judged" and not run.report.exists():
+        try:
+            report_run(run, "")
+        except UsageError as error:
+            say(f"warning: {run.path} has no report: {error}")
 
 
 def _report_run(folder: RunFolder, trace_url: str) -> None:

@@ -1,6 +1,7 @@
 """The drill, the lab and the scenarios of 9445bb34 open whole, and keep their meaning."""
 
 import json
+import re
 import tomllib
 
 import pytest
@@ -38,6 +39,9 @@ def test_a_lab_keeps_its_costs(files):
 @pytest.mark.long
 def test_a_drill_gets_its_page_and_its_run_its_verdict(released):
     assert call("report", released / "drill").code == 0
+    links = re.findall(r'href="(\./[^"#]+)', (released / "drill/report.html").read_text())
+    assert links
+    assert all((released / "drill" / link).is_file() for link in links)
     [run] = released.glob("drill/payments/*")
     stored = json.loads((run / "results.json").read_text())["exit_code"]
     assert call("check", run).code == stored
