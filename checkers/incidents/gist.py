@@ -23,10 +23,14 @@ _ENDS_WITH_INDEX: Final = re.compile(r"\(index \d+\)$")
 _TIME: Final = re.compile(r"\b(?:at|from|between) \d+\.\d+ s\b")
 
 
+def first_clause(explanation: str) -> str:
+    """Return the whole first clause of an explanation, without its asides and without a full stop."""
+    return _END.split(_ASIDE.sub("", _NEXT_TRANSACTION.sub(", ", explanation[:_READ])))[0]
+
+
 def gist(anomaly: Anomaly) -> str:
     """Return the first clause of the explanation, with the time if the history has one. It has no full stop."""
-    text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")[:_READ]
-    clause = _END.split(_ASIDE.sub("", _NEXT_TRANSACTION.sub(", ", text)))[0]
+    clause = first_clause(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
     shortened = textwrap.shorten(escaped(clause), _LONGEST, placeholder=ELLIPSIS, break_on_hyphens=False)
     clause = printable(clause if shortened == ELLIPSIS else shortened, _LONGEST) or printable(anomaly.name)
     if _TIME.search(clause) or not (when := _when(anomaly)):

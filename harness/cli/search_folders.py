@@ -1,6 +1,9 @@
 """Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and of a drill for the index."""
 
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.check.known_file import draft_entries, general_text
@@ -13,15 +16,19 @@ from quorumquake.harness.explore.rounds.summary import code_of_search, summarise
 from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.fuzz.tally import read_result
-from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, RunFolder, write_whole
+from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, RunFolder
 from quorumquake.harness.stored.searches import PROGRAMS, RUNS_IN_MEMORY, TALLY, kind_of_search, search_folder_at
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
+from quorumquake.reports.document.model import (
+    Document,
+)
+from quorumquake.reports.document.publish import write_page
 from quorumquake.reports.drill.result import DRILL_RESULT
-from quorumquake.reports.explore.page import SearchOverview
-from quorumquake.reports.explore.rounds_views import rounds_overview
-from quorumquake.reports.explore.simulated_views import search_overview
+from quorumquake.reports.explore.page import search_row, write_search_page
+from quorumquake.reports.explore.rounds_views import rounds_document, rounds_findings, rounds_headline
+from quorumquake.reports.explore.simulated_views import simulated_document
 from quorumquake.reports.fuzz.crash import as_in_a_run
-from quorumquake.reports.fuzz.views import render_fuzz
+from quorumquake.reports.fuzz.views import fuzz_document
 from quorumquake.reports.index.campaigns import drill_row, fuzz_row
 from quorumquake.reports.index.page import folders_with
 from quorumquake.reports.index.rows import IndexRow
@@ -33,21 +40,36 @@ def is_of_fuzz(folder: Path) -> bool:
     return (folder / FUZZ_RESULT).exists() or kind_of_search(folder) == PROGRAMS
 
 
-def _overview(folder: Path) -> SearchOverview:
+class _Search(NamedTuple):
+    """A stored search of ``explore``. Its ``document`` draws a plot, so only a page calls that."""
+
+    seed: int
+    headline: str
+    code: ExitCode
+    findings: list[ListedFinding]
+    document: Callable[[], Document]
+
+
+def _read_search(folder: Path) -> _Search:
     if kind_of_search(folder) == RUNS_IN_MEMORY:
         simulated = read_tally(folder, SimulatedTally)
         simulated.locate(folder)
         simulated.note_missed()
-        return search_overview(simulated.summary, simulated.code)
+        runs, code = simulated.summary, simulated.code
+        return _Search(runs.seed, runs.headline(), code, runs.listed(), partial(simulated_document, runs, code))
     tally = read_tally(folder, RoundsTally)
-    return rounds_overview(summarise_search(folder, tally, code_of_search(tally)))
+    code = code_of_search(tally)
+    rounds = summarise_search(folder, tally, code)
+    return _Search(
+        rounds.seed, rounds_headline(rounds), code, rounds_findings(rounds), partial(rounds_document, rounds)
+    )
 
 
 def write_search_report(folder: Path) -> Path:
     """Write the page of a search, and the index of the runs in its folder. Return the path of the page."""
     if not is_of_fuzz(folder):
-        return _overview(folder).write_page(folder)
-    write_whole(folder / REPORT, render_fuzz(read_result(folder)).encode())
+        return write_search_page(_read_search(folder).document(), folder)
+    write_page(fuzz_document(read_result(folder)), folder / REPORT)
     return folder / REPORT
 
 
@@ -66,7 +88,10 @@ def _drill_row(folder: Path) -> IndexRow:
 
 def _search_row(folder: Path) -> IndexRow:
     try:
-        return fuzz_row(read_result(folder)) if is_of_fuzz(folder) else _overview(folder).index_row()
+        if is_of_fuzz(folder):
+            return fuzz_row(read_result(folder))
+        search = _read_search(folder)
+        return search_row(search.headline, search.code, ["explore", f"seed {search.seed}"])
     except UsageError as error:
         return IndexRow("search", sentence=f"{error}.")
 
@@ -76,7 +101,7 @@ def open_anomalies(folder: Path, target: Path) -> list[ListedFinding]:
 
     If ``target`` lies in the folder of one finding of ``fuzz``, return only that finding, even if it is accepted.
     """
-    findings = read_result(folder).listed() if is_of_fuzz(folder) else _overview(folder).findings
+    findings = read_result(folder).listed() if is_of_fuzz(folder) else _read_search(folder).findings
     place = (target if target.is_dir() else target.parent).resolve()
     if place != folder.resolve():
         return [finding for finding in findings if Path(finding.folder).resolve() == place]

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.releases import CALLS_SINCE, REQUESTS_SINCE
-from quorumquake.harness.campaigns.batch import announce_notes, write_for_ci
+from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.tally import continued, reserved, with_release
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
@@ -30,9 +30,10 @@ from quorumquake.harness.records.fuzz.request_steps import KINDS as REQUEST_KIND
 from quorumquake.harness.records.fuzz.steps import KINDS, SUBSCRIBE, Program
 from quorumquake.harness.run.servers import fields_of_run, with_topology_read
 from quorumquake.harness.stored.searches import PROGRAMS, TALLY, followed, kind_of_search
+from quorumquake.reports.document.publish import publish
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import fuzz_facts, fuzz_text, outcomes_of
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.fuzz.views import fuzz_document
+from quorumquake.reports.terminal.console import say
 
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
 _DEFAULTS: Final = frozendict({"cluster": "docker", "time-limit": 600.0, "concurrency": 6})
@@ -49,12 +50,12 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
         junit_file: where to write the result as JUnit XML, if anywhere.
     """
     result = run_fuzz(file, typed)
-    code = write_for_ci(outcomes_of(result), junit_file, ExitCode(result.exit_code), fuzz_facts(result)["cluster"])
-    if typed.get("format") == "json":
-        show(as_json(result))
-    else:
-        show(fuzz_text(result, can_resume=file is None, details=typed.get("details", False)).rstrip("\n"))
-    return code
+    return publish(
+        fuzz_document(result, can_resume=file is None),
+        json=result if typed.get("format") == "json" else None,
+        details=typed.get("details", False),
+        junit=junit_file,
+    )
 
 
 def run_fuzz(

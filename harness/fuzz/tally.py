@@ -14,9 +14,10 @@ from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, write_wh
 from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.harness.stored.searches import TALLY
+from quorumquake.reports.document.publish import write_page
 from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import render_fuzz
+from quorumquake.reports.fuzz.views import fuzz_document
 from quorumquake.reports.words.known import draft_entry
 
 TRACES: Final = "programs.jsonl"
@@ -93,7 +94,7 @@ def write_finding(finding: FuzzFinding, *, own_cluster: bool, keyspace: str = ""
 def write_result(folder: Path, result: FuzzResult) -> None:
     """Write a result into ``folder``, as JSON and as a page."""
     write_whole(folder / FUZZ_RESULT, msgspec.json.encode(result))
-    write_whole(folder / REPORT, render_fuzz(result).encode())
+    write_page(fuzz_document(result), folder / REPORT)
 
 
 def read_result(folder: Path) -> FuzzResult:

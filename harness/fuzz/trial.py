@@ -22,7 +22,7 @@ from quorumquake.harness.fuzz.tally import write_result
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import fuzz_facts
+from quorumquake.reports.fuzz.views import programs_words
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,7 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
     elif not findings and code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
         findings = [Finding(UNKNOWN, result.headline, result.headline)]
     findings += [entry.finding for entry in listed if entry.finding.only_reported]
-    summary = " ".join(entry.finding.summary for entry in listed) or f"Programs: {fuzz_facts(result)['programs']}."
+    summary = " ".join(entry.finding.summary for entry in listed) or f"Programs: {programs_words(result)}."
     anomalies = [entry.finding.name for entry in listed]
     return RunOutcome(
         code,

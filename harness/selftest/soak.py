@@ -21,8 +21,12 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.model import (
+    Document,
+)
+from quorumquake.reports.document.publish import publish
 from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
-from quorumquake.reports.explore.simulated_views import soak_screen
+from quorumquake.reports.explore.simulated_views import soak_document
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS
@@ -62,7 +66,7 @@ def soak(runs: int, file: Path | None, output: DetailedOutput) -> ExitCode:
         say(source.progress())
         show(as_json(source.tallies) if output.format == "json" else totals)
     else:
-        show(source.screen(code, totals))
+        publish(source.document(code, totals))
     return code
 
 
@@ -112,11 +116,11 @@ class _SoakRuns(Source[RunOutcome]):
         tally = self.tally
         return f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error"
 
-    def screen(self, code: ExitCode, totals: str) -> str:
-        """Return the outcome of the runs of this call in short. ``totals`` counts the runs in the tally."""
+    def document(self, code: ExitCode, totals: str) -> Document:
+        """Return the outcome of the runs of this call. ``totals`` counts the runs in the tally."""
         names = [search.base.workload for search in self._searches]
         used = {names[number % len(names)] for number in range(self._first, self._first + self._ended.runs)}
-        return soak_screen(self._ended, code, {name: name in used for name in WORKLOADS}, totals)
+        return soak_document(self._ended, code, {name: name in used for name in WORKLOADS}, totals)
 
 
 def _read(file: Path | None) -> dict[str, CommitTally]:

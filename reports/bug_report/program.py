@@ -23,7 +23,7 @@ from quorumquake.reports.bug_report.trackers import TIKV, Tracker, library_track
 from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.request_table import SAME
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import setting_of, step_table
+from quorumquake.reports.fuzz.step_table import setting_of, step_table
 from quorumquake.reports.words.verdicts import describe_anomaly
 
 _PLACEHOLDERS: Final = frozendict({f"--{name}": RUN[name].type.metavar for name in CERTIFICATES})

@@ -7,15 +7,15 @@ from typing import Final, NamedTuple
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.fuzz.requests.judge import CHANGE
-from quorumquake.checkers.incidents.gist import gist
+from quorumquake.checkers.incidents.gist import first_clause
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
 from quorumquake.harness.core.text import count, lower_first
-from quorumquake.harness.core.verdict import Anomaly
 
 _STATUSES: Final = ("new", "planted", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
+_LONGEST_CLAUSE: Final = 170  # characters
 _PLACE: Final = re.compile(r"(.*) \[location=(?:.*/)?(.*)\]")
 _PLAIN_START: Final = re.compile(r"[A-Z][a-z]* ")  # an ordinary first word, unlike a name such as RawGet
 _OF_PROGRAM: Final = re.compile(r"\S+ in \S+ by (?P<blamed>[^,\[]+)(?:, partly shrunk)? \[[^\[]*\]")
@@ -78,7 +78,7 @@ class ListedFinding(NamedTuple):
 
     @property
     def sentence(self) -> str:
-        """The label and what happened, without a full stop."""
+        """The label, and what happened if a short clause says that. It has no full stop."""
         name, summary = self.finding.name, self.finding.summary
         if not summary or name in (FAILED, UNKNOWN, CHANGE, "accepted", *CRASHES):  # their titles say what happened
             return self.label
@@ -86,7 +86,9 @@ class ListedFinding(NamedTuple):
             return f"{self.label}, by which {lower_first(demand).removesuffix('.')}"
         if name in ANOMALIES:  # the summary of a simulated run begins with this heading
             summary = summary.removeprefix(f"{ANOMALIES[name].heading}: ")
-        clause = gist(Anomaly(name, [], summary))
+        clause = first_clause(summary.removeprefix(f"{name}: "))
+        if not 0 < len(clause) <= _LONGEST_CLAUSE:
+            return self.label
         return f"{self.label}: {lower_first(clause) if _PLAIN_START.match(clause) else clause}"
 
     @property

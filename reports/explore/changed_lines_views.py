@@ -1,23 +1,27 @@
-"""What a search has run of its diff: for the terminal, for CI systems, and for the search's page."""
+"""What a search has run of its diff, as blocks of its document."""
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorumquake.harness.core.text import count
 from quorumquake.harness.records.changed_code import ChangedCode, place
+from quorumquake.reports.document.lists import first_names
+from quorumquake.reports.document.model import (
+    Block,
+    Fact,
+    Level,
+    Note,
+    Row,
+    Section,
+    Table,
+)
 from quorumquake.reports.explore.changed_lines import ChangedFunction, ChangedLines
-from quorumquake.reports.terminal.first_screen import FirstScreen, some_of
 
 _NOTHING_TO_RUN: Final = "the diff changes no executable line of the server"
-_ON_SCREEN: Final = 3  # functions
-
-
-class ChangedLinesSection(NamedTuple):
-    """The values of ``explore/changed_lines.html.j2``."""
-
-    sentences: list[str]
-    heads: list[str]
-    rows: list[list[str]]
+_CAVEAT: Final = (
+    "A line that ran is not always tested: a store runs some at each start, and a checker may not see what a line does."
+)
+_ON_SCREEN: Final = 2  # functions with a line of their own
 
 
 def announcement(code: ChangedCode) -> str:
@@ -30,7 +34,7 @@ def announcement(code: ChangedCode) -> str:
     return f"the diff has {count(len(lines), 'executable line')} in {count(len(code.functions), 'function')}"
 
 
-def totals(changed: ChangedLines) -> str:
+def _totals(changed: ChangedLines) -> str:
     """Say how many changed lines ran, or why that is not known."""
     if changed.why_unmeasured:
         return f"the changed lines were not measured, because {changed.why_unmeasured}"
@@ -40,51 +44,27 @@ def totals(changed: ChangedLines) -> str:
     return f"{least}{changed.ran:,} of {count(changed.executable, 'executable changed line')} ran"
 
 
-def changed_facts(changed: ChangedLines) -> dict[str, str]:
-    """Return the facts of a search's overview, by their labels. They name each line that did not run."""
-    in_part = [
-        f"{_named(function)}, without {missed}"
-        for function in changed.functions
-        if function.has_run and (missed := _missed_lines(function))
-    ]
-    facts = {
-        "diff": "; ".join([totals(changed), *_gaps(changed)]),
-        _label(changed): "; ".join(map(_named, changed.not_run)),
-        "in part": "; ".join(in_part),
-    }
-    return {label: text for label, text in facts.items() if text}
+def changed_blocks(changed: ChangedLines) -> Iterator[Block]:
+    """Yield the totals, and each function and line that did not run. The first screen names the first functions."""
+    yield Fact("diff", _totals(changed))
+    yield from (Note("warning", gap) for gap in _gaps(changed))
+    first, rest = changed.not_run[:_ON_SCREEN], changed.not_run[_ON_SCREEN:]
+    yield from (Fact(_label(changed), _named(function)) for function in first)
+    yield Fact(_label(changed), first_names([function.name for function in rest]))
+    for function in changed.functions:
+        if function.has_run and (missed := _missed_lines(function)):
+            yield Fact("in part", f"{_named(function)}, without {missed}", level=Level.SUMMARY)
 
 
-def add_changed_lines(screen: FirstScreen, changed: ChangedLines) -> None:
-    """Add the totals and the first functions that did not run to the first screen."""
-    screen.fact("diff", totals(changed))
-    for gap in _gaps(changed):
-        screen.notice("warning", gap)
-    missed = changed.not_run
-    shown = missed if len(missed) <= _ON_SCREEN else missed[: _ON_SCREEN - 1]
-    for function in shown:
-        screen.fact(_label(changed), f"{function.name} ({place(function.path.rpartition('/')[2], function.line)})")
-    if rest := missed[len(shown) :]:
-        screen.fact(_label(changed), some_of([function.name for function in rest]))
-
-
-def changed_section(changed: ChangedLines) -> ChangedLinesSection:
-    """Return the part of the search's page. The functions that did not run come first."""
-    ordered = sorted(changed.functions, key=lambda function: (function.has_run, not _missed_lines(function)))
-    rows = [
-        [
-            function.name,
-            place(function.path, function.line),
-            f"{sum(map(bool, function.lines.values()))} of {len(function.lines)}"
-            if function.has_run
-            else _label(changed),
-            _missed_lines(function),
-        ]
-        for function in ordered
-    ]
-    return ChangedLinesSection(
-        [totals(changed), *_gaps(changed)], ["function", "place", "lines that ran", "missed"], rows
-    )
+def changed_section(changed: ChangedLines) -> Section:
+    """Return a table of the changed functions. Those that did not run come first."""
+    rows = []
+    for function in sorted(changed.functions, key=lambda function: (function.has_run, not _missed_lines(function))):
+        ran = f"{sum(map(bool, function.lines.values()))} of {len(function.lines)}"
+        cells = [function.name, place(function.path, function.line), ran if function.has_run else _label(changed)]
+        rows.append(Row([*cells, _missed_lines(function)]))
+    table = Table(["function", "place", "lines that ran", "missed"], rows, caption=_CAVEAT)
+    return Section("The changed lines", [table], anchor="changed-lines", level=Level.SUMMARY)
 
 
 def _label(changed: ChangedLines) -> str:
@@ -92,7 +72,7 @@ def _label(changed: ChangedLines) -> str:
 
 
 def _named(function: ChangedFunction) -> str:
-    return f"{function.name} ({place(function.path, function.line)})"
+    return f"{function.name} ({place(function.path.rpartition('/')[2], function.line)})"
 
 
 def _missed_lines(function: ChangedFunction) -> str:

@@ -7,10 +7,23 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from quorumquake.harness.core.text import count
+from quorumquake.reports.document.model import (
+    Figure,
+    Level,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+)
 from quorumquake.reports.explore.rounds import RoundProgress
 from quorumquake.reports.figures.plots import INK, OKAY, figure_of
 
 _FEWEST_ROUNDS: Final = 8  # fewer rounds show no trend
+_CAPTION: Final = (
+    "A state is something that the stores did, such as a line of their log or a kind of error. When the curve is flat, "
+    "the search only repeats them with other timings. That can still find a race, but other options or settings will "
+    "reach more."
+)
 
 
 def trend(rounds: Sequence[RoundProgress]) -> str:
@@ -33,13 +46,20 @@ def workload_shares(rounds: Sequence[RoundProgress]) -> str:
     return ", ".join(f"{own_s / sum(seconds.values()):.0%} {name}" for name, own_s in ranked if own_s) or "none"
 
 
-def progress_section(rounds: Sequence[RoundProgress]) -> dict[str, Any]:
-    """Return the values for the template of a search that has at least one round."""
+def progress_sections(rounds: Sequence[RoundProgress]) -> list[Section]:
+    """Return the plot of the states and the table of the rounds, for the page."""
+    if not rounds:
+        return []
     rows = [
-        (round_.number, round_.workload, round_.faults or "none", _verdict(round_), f"{round_.new_states:,}")
+        Row([str(round_.number), round_.workload, round_.faults or "none", _verdict(round_), f"{round_.new_states:,}"])
         for round_ in rounds
     ]
-    return {"trend": trend(rounds), "figure": _figure(rounds), "rows": rows}
+    table = Table(["round", "workload", "faults", "verdict", "new states"], rows, figures=[4])
+    plot = [Paragraph(trend(rounds)), Figure(_figure(rounds), _CAPTION)]
+    return [
+        Section("New states over time", plot, anchor="progress", level=Level.PAGE),
+        Section("The rounds", [table], anchor="rounds", fold="closed", level=Level.PAGE),
+    ]
 
 
 def _verdict(ended: RoundProgress) -> str:

@@ -1,110 +1,90 @@
-"""What CI systems and the page of ``explore`` show of a search, whether it was simulated or real."""
+"""What the documents of ``explore`` share, whether the search was simulated or real, and how its page is stored."""
 
 import contextlib
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
 from urllib.parse import quote
 
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
-from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe, worst_code
-from quorumquake.harness.core.text import printable
-from quorumquake.harness.history.run_folder import REPORT, read_regular, write_whole
-from quorumquake.harness.records.results import AcceptedAnomaly
+from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe
+from quorumquake.harness.core.finding import FAILED, UNKNOWN
+from quorumquake.harness.core.text import printable, upper_first
+from quorumquake.harness.history.run_folder import REPORT, read_regular
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
-from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
-from quorumquake.reports.explore.changed_lines import ChangedLines
-from quorumquake.reports.explore.changed_lines_views import changed_section
-from quorumquake.reports.explore.new_states import progress_section
-from quorumquake.reports.explore.rounds import RoundProgress
+from quorumquake.reports.campaigns.search import case_of, leading_finding, linked_notes, own_code
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.document.model import (
+    Block,
+    Case,
+    Command,
+    Document,
+    Fact,
+    Level,
+    Paragraph,
+    Section,
+    Text,
+    file_link,
+)
+from quorumquake.reports.document.publish import write_page
 from quorumquake.reports.index.page import INDEX, find_runs, write_index
 from quorumquake.reports.index.rows import IndexRow
 from quorumquake.reports.pages.proofs import anchor_of
-from quorumquake.reports.pages.render import render_page
 from quorumquake.reports.terminal.console import say
+from quorumquake.reports.terminal.first_screen import REST
 
 
-class SearchOverview(NamedTuple):
-    """The verdict and the findings of a search.
+def finding_blocks(findings: Sequence[ListedFinding], code: ExitCode) -> list[Block]:
+    """Return the leading finding, and a link to ``finding_sections`` for each finding that is not accepted."""
+    anchors = [f"finding-{number}" for number in range(1, len(findings) + 1)]
+    notes = [note for note in linked_notes(findings, anchors) if note.level == Level.SCREEN]
+    return [*leading_finding(findings, code), *notes]
 
-    Attributes:
-        folder: the folder of the search; empty if it has none.
-        facts: further lines, by their labels.
-        known: the entries of ``--known``, with what they have accepted in all trials.
-        progress: the rounds of a search on real servers.
-        notes: further paragraphs for the page, each with a label.
-        changed_lines: what the rounds have run of ``--diff``.
-        caveats: what a valid verdict leaves unchecked. The headline names it too.
-    """
 
-    folder: str
-    seed: int
-    headline: str
-    code: ExitCode
-    findings: Sequence[ListedFinding]
-    facts: Mapping[str, str]
-    known: Sequence[AcceptedAnomaly] = ()
-    progress: Sequence[RoundProgress] = ()
-    notes: Sequence[tuple[str, str]] = ()
-    changed_lines: ChangedLines | None = None
-    caveats: Sequence[str] = ()
+def finding_sections(
+    findings: Sequence[ListedFinding], folder: str, remarks: Mapping[tuple[str, str, str], Sequence[Block]]
+) -> Iterator[Section]:
+    """Yield a section on each finding of the search in ``folder``. ``remarks`` has more blocks, by ``Finding.key``."""
+    for number, listed in enumerate(new_first(findings), start=1):
+        finding = listed.finding
+        blocks = [
+            Paragraph(upper_first(finding.summary)),
+            Paragraph(finding.recognised.sentence if finding.recognised else ""),
+            *remarks.get(finding.key, ()),
+            Command("repeat", listed.repeat),
+            *_report_on(listed, folder),
+        ]
+        title = upper_first(finding.name) if finding.name in (FAILED, UNKNOWN) else listed.label
+        gist = f"{listed.status}; {listed.extent}"
+        yield Section(title, blocks, anchor=f"finding-{number}", gist=gist, level=Level.SUMMARY)
 
-    def outcomes(self) -> dict[str, RunOutcome]:
-        """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
-        outcomes: dict[str, RunOutcome] = {}
-        for listed in new_first(self.findings):
-            can_fail_search = not listed.is_accepted and not listed.finding.only_reported
-            # A search may pass with a few unknown trials.
-            if can_fail_search and (listed.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
-                known = f" (known: {listed.finding.match})" if listed.finding.match else ""
-                name = printable(listed.title, 200) + known
-                label = listed.finding.recognised.sentence if listed.finding.recognised else ""
-                text = " ".join(filter(None, (label, listed.finding.summary)))
-                outcomes[name] = RunOutcome(
-                    listed.code, str(_report_folder(listed) or ""), f"{name}, {listed.where}", text
-                )
-        is_explained = outcomes and worst_code(outcome.code for outcome in outcomes.values()) == self.code
-        summary = "; ".join(f"{name}: {text}" for name, text in self.facts.items())
-        code = ExitCode.VALID if is_explained else self.code
-        search = RunOutcome(code, "", self.headline, summary, known=list(self.known), assumed=list(self.caveats))
-        return {**outcomes, "explore": search}
 
-    def index_row(self) -> IndexRow:
-        """Return the search as a row of an index."""
-        verdict, sentence = verdict_of(self.code), f"{self.headline}."
-        return IndexRow("search", verdict=verdict, sentence=sentence, about=f"explore; seed {self.seed}")
+def search_cases(findings: Sequence[ListedFinding], code: ExitCode, headline: str) -> list[Case]:
+    """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
+    failing = [
+        listed
+        for listed in new_first(findings)
+        if not listed.is_accepted
+        and not listed.finding.only_reported
+        and (listed.code != ExitCode.UNKNOWN or code == ExitCode.UNKNOWN)  # a search may pass with a few unknown trials
+    ]
+    cases = {case.name: case for case in map(_case_of_finding, failing)}
+    return [*cases.values(), case_of("explore", own_code(code, [listed.code for listed in failing]), headline)]
 
-    def write_page(self, folder: Path) -> Path:
-        """Write the page and the index of the runs into the folder of the search. Return the path of the page."""
-        runs = list(find_runs(folder))
-        write_whole(folder / REPORT, self.render(INDEX if runs else "").encode())
-        if runs:
-            write_index(folder, runs, {folder: self.index_row()})
-        return folder / REPORT
 
-    def render(self, index: str) -> str:
-        """Return the page for the folder of the search. ``index`` is the address of its runs' index, if it has one."""
-        findings = [(finding, self._link_to(finding)) for finding in new_first(self.findings)]
-        progress = progress_section(self.progress) if self.progress else None
-        changed = self.changed_lines and changed_section(self.changed_lines)
-        return render_page(
-            "explore/page",
-            self.headline,
-            self.code,
-            search=self,
-            findings=findings,
-            index=index,
-            progress=progress,
-            changed=changed,
-        )
+def _case_of_finding(listed: ListedFinding) -> Case:
+    finding, folder = listed.finding, _report_folder(listed)
+    name = printable(listed.title, 200) + (f" (known: {finding.match})" if finding.match else "")
+    text = f"{finding.recognised.sentence} {finding.summary}" if finding.recognised else finding.summary
+    return case_of(name, listed.code, f"{name}, {listed.where}", text, str(folder / REPORT) if folder else "")
 
-    def _link_to(self, finding: ListedFinding) -> str:
-        """Return the address of a finding on the page of its trial, which may begin with another finding."""
-        folder = _report_folder(finding)
-        if folder is None:
-            return ""
-        return f"./{quote(os.fsencode(os.path.relpath(folder / REPORT, self.folder)))}{_fragment(finding, folder)}"
+
+def _report_on(listed: ListedFinding, search_folder: str) -> Iterator[Command]:
+    """Yield the page of a finding's trial, if it has one. That page may begin with another finding."""
+    if folder := _report_folder(listed):
+        link = f"./{quote(os.fsencode(os.path.relpath(folder / REPORT, search_folder)))}{_fragment(listed, folder)}"
+        yield Command("evidence", str(folder / REPORT), link)
 
 
 def _fragment(listed: ListedFinding, folder: Path) -> str:
@@ -128,10 +108,25 @@ def _report_folder(listed: ListedFinding) -> Path | None:
     return folder if os.path.isfile(folder / REPORT) else None  # noqa: PTH113 (it never raises)
 
 
-def write_search_page(overview: SearchOverview) -> str:
-    """Write the page of a search, and return its path; empty after an error, which must not hide the findings."""
+def search_row(headline: str, code: ExitCode, about: Sequence[str]) -> IndexRow:
+    """Return a search as a row of an index."""
+    return IndexRow("search", verdict=verdict_of(code), sentence=f"{headline}.", about="; ".join(about))
+
+
+def write_search_page(document: Document, folder: Path) -> Path:
+    """Write the page and the index of the runs into the folder of a search. Return the path of the page."""
+    runs = list(find_runs(folder))
+    index = Fact("runs", Text("all runs that the search has kept" if runs else "", link=file_link(INDEX)))
+    write_page(replace(document, blocks=[*document.blocks, index]), folder / REPORT)
+    if runs:
+        write_index(folder, runs, {folder: search_row(document.headline, document.code, document.about)})
+    return folder / REPORT
+
+
+def with_page(document: Document, folder: str) -> Document:
+    """Write the page of a search, and return a document that names it. An error must not hide the findings."""
     try:
-        return str(overview.write_page(Path(overview.folder)))
+        return replace(document, report=str(write_search_page(document, Path(folder))), footer=REST)
     except (QuorumquakeError, OSError) as error:
         say(f"the search has no report: {describe(error)[0]}")
-        return ""
+        return document

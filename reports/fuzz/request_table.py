@@ -9,7 +9,6 @@ from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.records.fuzz.request_steps import OF_CLIENTS, OF_SUBSCRIBERS
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent
 from quorumquake.harness.records.fuzz.steps import Step, Trace
-from quorumquake.reports.terminal.text_page import Page
 
 SAME: Final = "the same"
 _SILENT: Final = ("set", "begin", "pause", "resume")
@@ -58,17 +57,6 @@ def request_rows(trace: Trace, marked: Collection[int]) -> list[tuple[str, ...]]
         if step.call == "wait" and outcome.status == "ok":
             rows.append((label, who, "PD's time passes the program's", *[""] * (2 if other else 1)))
     return rows
-
-
-def add_request_lines(page: Page, rows: Sequence[Sequence[str]], head: Sequence[str]) -> None:
-    """Add the rows for a terminal, which is too narrow for columns: each answer stands below its request."""
-    for label, who, request, answer, *other in rows:
-        page.entry(f"{label:>3} {who}".rstrip(), request)
-        if other and other[0] not in (SAME, ""):
-            page.entry("", f"-> {head[-2]}: {answer}")
-            page.entry("", f"-> {head[-1]}: {other[0]}")
-        elif answer:
-            page.entry("", f"-> {answer}")
 
 
 def _pairs(step: Step, ours: Sequence[Sent], theirs: Sequence[Sent]) -> Iterator[tuple[Sent | None, Sent | None]]:

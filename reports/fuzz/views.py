@@ -1,5 +1,7 @@
-"""Shows the result of ``quorumquake fuzz``: on the terminal, as a page, and as tests for CI."""
+"""The document of ``quorumquake fuzz``."""
 
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -7,81 +9,137 @@ from quorumquake.checkers.fuzz.programs import CHECKER
 from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.harness.config.options import CERTIFICATES
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.text import count, length, listed, printable
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.fuzz.steps import (
-    EDGES,
-    FAULTS,
-    HISTORIES,
-    ORDERS,
-    SCANS,
     SUBSCRIBE,
-    FeedEvent,
-    Step,
-    StepOutcome,
 )
 from quorumquake.reports.campaigns.findings import (
-    add_finding_lines,
-    add_finding_notices,
-    add_known_notices,
-    add_leading_finding,
+    known_notes,
 )
 from quorumquake.reports.campaigns.listed import list_order, new_first
-from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.campaigns.search import case_of, known_cases, leading_finding, linked_notes, own_code
+from quorumquake.reports.document.lists import first_names, verified_faults
+from quorumquake.reports.document.model import (
+    Case,
+    Command,
+    Document,
+    Fact,
+    Level,
+    Note,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    Text,
+    facts,
+    file_link,
+)
 from quorumquake.reports.fuzz.finding import FuzzFinding
-from quorumquake.reports.fuzz.request_table import add_request_lines, request_rows, setting_of_requests
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.pages.render import render_page
-from quorumquake.reports.terminal.first_screen import FirstScreen, fault_totals, some_of
-from quorumquake.reports.terminal.text_page import Page
+from quorumquake.reports.fuzz.step_table import setting_of, step_table, table_head
+from quorumquake.reports.terminal.first_screen import REST
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.verdicts import describe_anomaly
 
-_VERBS: Final = frozendict({
-    "hold": "hold its",
-    "lose": "lose the answer to",
-    "abandon": "die before its",
-    "repeat": "repeat its",
-})
-_TITLE: Final = 120  # characters of a finding in the headline
 _ADVICE: Final = "Search longer with --time-limit. If it stays unknown, read client.log beside the report."
-_HOW: Final = frozendict({
-    "async": "by async commit",
-    "one-phase": "in one phase",
-    "values": "with values",
-    "undone": "and roll the statement back",
-    "follower": "from a follower",
-    "earlier": "at the last snapshot",
-    "highest": "at the highest timestamp",
-    "read-committed": "at read committed",
-    "read-committed-follower": "at read committed, from a follower",
-})
+_OF_LOCKSTEP: Final = (
+    "Two builds got the same single requests, with the same timestamps. TiKV's promises judged each build, and their "
+    "answers were compared."
+)
+_OF_REQUESTS: Final = (
+    "Clients sent single requests in a drawn order, with chosen timestamps. Some requests came late or twice. TiKV's "
+    "promises judged each answer."
+)
+_OF_CALLS: Final = (
+    "Small programs called client-go in a drawn order, while single requests were held or lost. A model of TiKV's "
+    "promises judged each program."
+)
 
 
-def fuzz_facts(result: FuzzResult) -> dict[str, str]:
-    """Return summary texts by label: the cluster, the programs judged, what was skipped, crashes and warnings."""
-    reasons: dict[str, list[str]] = {}
-    for kind, reason in result.left_out.items():
-        reasons.setdefault(reason, []).append(kind)
-    followed = f"{result.steps.get(SUBSCRIBE, 0):,} of {count(result.subscriptions, 'subscription')} judged to the end"
-    size = count(result.requests, "request") if result.of_requests else f"the median took {result.median_s:.2f} s"
-    facts = {
-        "cluster": f"{result.cluster}, TiKV {listed(result.versions)}",
-        "against": f"{result.against}, TiKV {listed(result.against_versions)}" if result.against else "",
-        "programs": f"{result.judged:,} of {result.drawn:,} judged in {length(round(result.took_s) * 10**9)};"
-        f" {size}; seed {result.seed}",
-        "compared": _compared(result),
-        "ignored": f"{listed(result.not_compared)}, which one version may lack" if result.not_compared else "",
-        "faults": ", ".join(f"{kind}: {times} verified" for kind, times in result.faults.items()),
-        "feed": followed if result.subscriptions else "",
-        "not run": "; ".join(f"{times} times: {error}" for error, times in result.errors.items()),
-        "left out": "; ".join(f"{listed(kinds)} ({reason})" for reason, kinds in reasons.items()),
-        "crash": " ".join(crash.sentence for crash in result.loose_crashes()),
-        "warning": "; ".join(result.warnings),
-    }
-    return {name: text for name, text in facts.items() if text}
+def fuzz_document(result: FuzzResult, *, can_resume: bool = False) -> Document:
+    """Return the verdict, the findings with their programs, and what the search has tested."""
+    code, findings = ExitCode(result.exit_code), result.listed()
+    known = entries_of([result.known])
+    anchors = [Path(row.folder).name if row.finding.program else "" for row in new_first(findings)]
+    lacks_reason = code == ExitCode.UNKNOWN and not any(row.code == code for row in findings)
+    unverified = [kind for kind, times in result.faults.items() if not times]
+    method = _OF_LOCKSTEP if result.against else _OF_REQUESTS if result.of_requests else _OF_CALLS
+    steps = facts({kind: f"{times:,}" for kind, times in result.steps.items()})
+    blocks = [
+        Paragraph(method, level=Level.PAGE),
+        *leading_finding(findings, code),
+        Note("next", _ADVICE if lacks_reason else ""),
+        *linked_notes(findings, anchors),
+        *known_notes([entry for entry in known if entry.covers]),
+        *(Note("warning", warning) for warning in result.warnings),
+        Note("warning", first_names(unverified, "no fault was verified of ")),
+        *(Note("crash", crash.sentence, level=Level.SUMMARY) for crash in result.loose_crashes()),
+        *(_section(result, finding) for finding in _new_first(result)),
+        *_facts(result),
+        Command("continue", _resume_command(result) if can_resume else ""),
+        Section("Steps that succeeded", steps, anchor="steps", gist="by kind", fold="closed", level=Level.PAGE),
+    ]
+    return Document(
+        _headline(result),
+        code,
+        blocks,
+        cases=[*_cases(result), *known_cases(known, 1)],
+        about=["fuzz", f"seed {result.seed}"],
+        report=str(Path(result.folder) / REPORT),
+        footer=REST,
+        bugs=[row.finding.recognised for row in findings],
+    )
+
+
+def programs_words(result: FuzzResult) -> str:
+    """Say how many programs the search has judged, and in what time."""
+    requests = f", with {count(result.requests, 'request')}" if result.of_requests else ""
+    return f"{result.judged:,} of {result.drawn:,} judged in {length(round(result.took_s) * SECOND)}{requests}"
+
+
+def _facts(result: FuzzResult) -> Iterator[Fact]:
+    yield Fact("tested", f"TiKV {listed(result.versions) or 'of an unknown version'}, seed {result.seed}")
+    yield Fact("cluster", result.cluster, level=Level.SUMMARY)
+    if result.against_versions:
+        yield Fact("against", f"{result.against}, TiKV {listed(result.against_versions)}")
+    median = "" if result.of_requests else f"; the median took {result.median_s:.2f} s"
+    yield Fact("programs", [programs_words(result), Text(median, level=Level.SUMMARY)])
+    yield Fact("compared", _compared(result))
+    yield Fact("ignored", first_names(result.not_compared, after=", which one version may lack"))
+    if not result.of_requests:
+        yield Fact("faults", verified_faults(result.faults) if result.faults else "none beside the programs")
+    if result.subscriptions:
+        followed = result.steps.get(SUBSCRIBE, 0)
+        yield Fact("feed", f"{followed:,} of {count(result.subscriptions, 'subscription')} judged to the end")
+    for number, (error, times) in enumerate(sorted(result.errors.items(), key=lambda pair: -pair[1])):
+        yield Fact("not run", f"{count(times, 'time')}: {error}", level=Level.SUMMARY if number else Level.SCREEN)
+    yield Fact("not tested", first_names(list(result.left_out)))
+    for reason in dict.fromkeys(result.left_out.values()):
+        kinds = [kind for kind, why in result.left_out.items() if why == reason]
+        yield Fact("left out", f"{listed(kinds)} ({reason})", level=Level.SUMMARY)
+
+
+def _section(result: FuzzResult, finding: FuzzFinding) -> Section:
+    """Return a finding with its program. Only the page has the program of an accepted finding."""
+    folder = Path(finding.folder)
+    details = Level.PAGE if finding.known else Level.DETAILS
+    doubt = f"the machine was crowded ({finding.crowding}), which may have caused this. Repeat it on a calm machine."
+    caption = setting_of(finding) + (" The steps with ! show the finding." if finding.violation.steps else "")
+    blocks = [
+        Paragraph(finding.violation.explanation, level=Level.PAGE if finding.known else Level.SUMMARY),
+        Note("no proof", doubt if finding.is_doubted else ""),
+        Paragraph(finding.recognised.sentence if finding.recognised else ""),
+        Table(table_head(result, finding), list(map(Row, step_table(finding))), caption=caption, level=details),
+        Fact("signature", Text(finding.signature, is_code=True)),
+        Fact("showed", finding.frequency),
+        Command("repeat", result.repeat_command(finding), level=details),
+        Command("Go", str(folder / "main.go"), file_link(f"{folder.name}/main.go"), level=details),
+        Command("for --known", "known.toml", file_link(f"{folder.name}/known.toml"), level=Level.PAGE),
+    ]
+    return Section(_heading(finding), blocks, anchor=folder.name, level=Level.SUMMARY)
 
 
 def _compared(result: FuzzResult) -> str:
@@ -93,140 +151,20 @@ def _compared(result: FuzzResult) -> str:
     return f"{unstable} dropped as unstable; {diverged} cut short by a change"
 
 
-def heading_of(finding: FuzzFinding) -> str:
+def _heading(finding: FuzzFinding) -> str:
     """Return the anomaly in words, and who is to blame."""
     by = " of client-go" if finding.violation.by_library else ""
     doubt = " (unknown: the machine was crowded)" if finding.is_doubted else ""
     return describe_anomaly(finding.anomaly)[0] + by + doubt + (f" (known: {finding.known})" if finding.known else "")
 
 
-def table_head(result: FuzzResult, finding: FuzzFinding) -> tuple[str, ...]:
-    """Return the names of the columns of ``step_table``."""
-    if finding.trace.against:
-        return "step", "who", "request", "tested build", result.against
-    return ("step", "who", "request", "answer") if finding.trace.program.requests else ("step", "who", "call", "result")
-
-
-def step_table(finding: FuzzFinding) -> list[tuple[str, ...]]:
-    """Return number, actor, call and result of each step. The steps that show the finding are marked."""
-    if finding.trace.program.requests:
-        return request_rows(finding.trace, finding.violation.steps)
-    rows = finding.trace.rows()
-    table = []
-    for number, step, outcome in rows:
-        who = f"T{step.txn}" if step.txn else "servers" if step.call in (*ORDERS, *HISTORIES) else "reader"
-        overtaken = [other for other, _, later in rows[number:] if later.began < outcome.ended]
-        result = _result(step, outcome) + (f" (pending until step {overtaken[-1]})" if overtaken else "")
-        label = "end" if number == len(rows) else "all" if step.call in EDGES else ""
-        mark = "!" if number in finding.violation.steps else ""
-        table.append((f"{mark}{number}", label or who, _call(number, step), result))
-    return table
-
-
-def setting_of(finding: FuzzFinding) -> str:
-    """Return sentences on the program's initial keys, its region border and its pessimistic transactions."""
-    if finding.trace.program.requests:
-        return setting_of_requests(finding.trace)
-    names = listed([f"T{who}" for who in finding.trace.program.pessimistic])
-    locks = f" Pessimistic: {names}." if finding.trace.program.pessimistic else ""
-    return f"At the start a = c = 0, and b and d are absent. A new region begins at c.{locks}"
-
-
-def _call(number: int, step: Step) -> str:
-    if step.call in _VERBS:
-        request = "commit or rollback" if step.mode == "decision" else step.mode
-        return f"{_VERBS[step.call]} {request}" + (f" of {step.keys}" if step.keys else "")
-    value = f"= {number}" if step.call in ("put", "insert") else ""
-    return " ".join(filter(None, (step.call, " ".join(step.keys), value, _HOW.get(step.mode, step.mode))))
-
-
-def _result(step: Step, outcome: StepOutcome) -> str:
-    if outcome.status == "info" and not outcome.error:
-        return "unknown"
-    if outcome.status != "ok":
-        return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {printable(outcome.error, 90)}"
-    if outcome.streams:
-        return ", ".join(_event(event) for event in outcome.streams[-1].events if event.kind != "resolved")
-    values = ", ".join(f"{key} = {value}" if value else f"no {key}" for key, value in outcome.values)
-    return values or ("nothing" if step.call in SCANS else "" if step.call in FAULTS else "ok")
-
-
-def _event(event: FeedEvent) -> str:
-    if event.kind not in ("prewrite", "committed"):
-        return event.kind
-    return printable(f"{event.kind} {event.value or 'none'} (old: {event.old_value or 'none'})", 90)
-
-
-def fuzz_headline(result: FuzzResult) -> str:
+def _headline(result: FuzzResult) -> str:
     """Return the verdict. After an anomaly, it also names the first one, or its panic."""
     causes = [entry for entry in new_first(result.listed()) if entry.code == ExitCode.ANOMALY]
     causes = [cause for cause in causes if cause.finding.name != CHANGE]
     if result.exit_code != ExitCode.ANOMALY or not causes:
         return result.headline
-    return f"{result.headline} ({printable(causes[0].label, _TITLE)})"
-
-
-def fuzz_text(result: FuzzResult, *, can_resume: bool = False, details: bool = False) -> str:
-    """Return the verdict, the facts and the findings for the terminal."""
-    resume = _resume_command(result) if can_resume else ""
-    return _in_full(result, resume) if details else _in_short(result, resume)
-
-
-def _in_short(result: FuzzResult, resume: str) -> str:
-    code, findings, facts = ExitCode(result.exit_code), result.listed(), fuzz_facts(result)
-    screen = FirstScreen(fuzz_headline(result), code)
-    add_leading_finding(screen, findings, code)
-    if code == ExitCode.UNKNOWN and not any(entry.code == code for entry in findings):
-        screen.incident("next", _ADVICE, 2)
-    add_finding_notices(screen, findings)
-    add_known_notices(screen, [entry for entry in entries_of([result.known]) if entry.covers])
-    for warning in result.warnings:
-        screen.notice("warning", warning)
-    unverified = [kind for kind, times in result.faults.items() if not times]
-    screen.notice("warning", some_of(unverified, "no fault was verified of "))
-    screen.fact("tested", f"TiKV {listed(result.versions)}, seed {result.seed}" if result.versions else "", 1)
-    took = length(round(result.took_s) * SECOND)
-    requests = f", with {count(result.requests, 'request')}" if result.of_requests else ""
-    screen.fact("against", facts.get("against", "") if result.against_versions else "")
-    screen.fact("programs", f"{result.judged:,} of {result.drawn:,} judged in {took}{requests}")
-    screen.fact("compared", facts.get("compared", ""))
-    screen.fact("ignored", some_of(result.not_compared, after=", which one version may lack"))
-    if not result.of_requests:
-        screen.fact("faults", fault_totals(result.faults) if result.faults else "none beside the programs")
-    screen.fact("feed", facts.get("feed", ""))
-    screen.fact("not run", facts.get("not run", ""))
-    screen.fact("not tested", some_of(list(result.left_out)))
-    screen.verbatim("report", str(Path(result.folder) / REPORT))
-    screen.verbatim("continue", resume)
-    return screen.text()
-
-
-def _in_full(result: FuzzResult, resume: str) -> str:
-    page = Page()
-    page.verdict(f"{fuzz_headline(result)} (exit code {result.exit_code})", ExitCode(result.exit_code))
-    add_finding_lines(page, result.listed())
-    for finding in _new_first(result):
-        page.blank()
-        page.add(heading_of(finding), style="dim" if finding.known else "bold")
-        page.entry("signature", finding.signature)
-        page.entry("showed", finding.frequency)
-        if finding.recognised:
-            page.add(finding.recognised.sentence)
-        if not finding.known:
-            page.add(f"{finding.violation.explanation} {setting_of(finding)}")
-            if finding.trace.program.requests:
-                add_request_lines(page, step_table(finding), table_head(result, finding))
-            else:
-                page.table(step_table(finding))
-            page.verbatim("repeat", result.repeat_command(finding))
-            page.verbatim("Go", str(Path(finding.folder) / "main.go"))
-    page.blank()
-    for name, text in fuzz_facts(result).items():
-        page.entry(name, text)
-    page.verbatim("report", str(Path(result.folder) / REPORT))
-    if resume:
-        page.verbatim("continue", resume)
-    return page.text()
+    return f"{result.headline} ({causes[0].label})"
 
 
 def _resume_command(result: FuzzResult) -> str:
@@ -245,38 +183,16 @@ def _new_first(result: FuzzResult) -> list[FuzzFinding]:
     return sorted(ordered, key=lambda finding: (bool(finding.known), finding.anomaly == CHANGE))
 
 
-def render_fuzz(result: FuzzResult) -> str:
-    """Return the verdict, the facts and the findings of a fuzz run as an HTML page."""
-    findings = [
-        (finding, Path(finding.folder).name, step_table(finding), setting_of(finding)) for finding in _new_first(result)
-    ]
-    return render_page(
-        "fuzz/page",
-        fuzz_headline(result),
-        ExitCode(result.exit_code),
-        result=result,
-        findings=findings,
-        facts=fuzz_facts(result),
-        heading_of=heading_of,
-        table_head=table_head,
-    )
-
-
-def outcomes_of(result: FuzzResult) -> dict[str, RunOutcome]:
-    """Return test outcomes for CI: one per finding that is not accepted, by signature, and one for the whole run."""
-    outcomes: dict[str, RunOutcome] = {}
-    for finding in filter(lambda found: found.exit_code, _new_first(result)):
-        text = " ".join(
-            filter(None, (finding.recognised and finding.recognised.sentence, finding.violation.explanation))
-        )
-        name = (
-            f"{finding.signature}, {Path(finding.folder).name}" if finding.signature in outcomes else finding.signature
-        )
-        outcomes[name] = RunOutcome(ExitCode(finding.exit_code), result.folder, heading_of(finding), text)
-    is_explained = (
-        not result.loose_crashes() and worst_code(outcome.code for outcome in outcomes.values()) == result.exit_code
-    )
-    code = ExitCode.VALID if outcomes and is_explained else ExitCode(result.exit_code)
-    summary = "; ".join(f"{name}: {text}" for name, text in fuzz_facts(result).items())
-    search = RunOutcome(code, result.folder, result.headline, summary, took_s=result.took_s, known=result.known)
-    return {**outcomes, CHECKER: search}
+def _cases(result: FuzzResult) -> list[Case]:
+    """Return tests for CI: one for each finding that is not accepted, by signature, and one for the search itself."""
+    failing = [finding for finding in _new_first(result) if finding.exit_code]
+    report = str(Path(result.folder) / REPORT)
+    cases: dict[str, Case] = {}
+    for finding in failing:
+        name = finding.signature + (f", {Path(finding.folder).name}" if finding.signature in cases else "")
+        known = f"{finding.recognised.sentence} " if finding.recognised else ""
+        text = known + finding.violation.explanation
+        cases[name] = case_of(name, ExitCode(finding.exit_code), _heading(finding), text, report)
+    crashes = [crash.sentence for crash in result.loose_crashes()]
+    code = own_code(ExitCode(result.exit_code), [] if crashes else [ExitCode(found.exit_code) for found in failing])
+    return [*cases.values(), replace(case_of(CHECKER, code, result.headline, *crashes, report), took_s=result.took_s)]

@@ -18,8 +18,8 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.fuzz.steps import Program
 from quorumquake.harness.stored.searches import TALLY
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import render_fuzz
 from tests.compat.conftest import call
+from tests.support.searches import fuzz_page
 
 
 def is_kept(stored, read):
@@ -69,7 +69,7 @@ def test_a_folder_of_fuzz_keeps_its_finding(stored, tmp_path):
     text = (folder / "fuzz.json").read_text()
     result = msgspec.json.decode(text, type=FuzzResult)
     assert is_kept(json.loads(text), as_json(result))
-    assert "reader.rs:237" in render_fuzz(result)
+    assert "reader.rs:237" in fuzz_page(result)
     (finding,) = result.findings
     assert msgspec.json.decode((folder / "finding-1/program.json").read_text(), type=Program) == finding.trace.program
     entry = (folder / "finding-1/known.toml").read_text().replace('link = ""', 'link = "https://example.org/1"')

@@ -19,9 +19,10 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.listed import ListedFinding
-from quorumquake.reports.explore.page import SearchOverview
+from quorumquake.reports.document.model import Document
+from quorumquake.reports.document.page import page_of
+from quorumquake.reports.explore.page import finding_sections
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
-from quorumquake.reports.fuzz.views import fuzz_text, render_fuzz
 from quorumquake.reports.index.page import write_index
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers.node_logs import NodeLogs
@@ -29,6 +30,7 @@ from quorumquake.reports.stalls.section import availability_sections
 from quorumquake.reports.words.verdicts import headline
 from tests.reports import made
 from tests.support.programs import carry_out, program_of
+from tests.support.searches import fuzz_page, fuzz_text
 
 HISTORY = History.from_ops([Op(0, 0, 0, "invoke", "read", None), Op(1, 60 * SECOND, 0, "ok", "read", 1)])
 START = '[FATAL] [lib.rs:480] ["ended"] [backtrace="   0: set_panic_hook\\n   1: <ScanExecutor<raft'
@@ -101,12 +103,14 @@ def test_a_backtrace_is_whole_and_links_to_its_log(tmp_path):
 def test_a_search_links_to_each_finding_on_the_page_of_its_round(tmp_path):
     result = programs(tmp_path / "round1", "wrong-snapshot", "wrong-scan")
     results = made.results(False, verdicts=made.verdicts(Anomaly("stale-read", [], "."), Anomaly("lost", [], ".")))
-    for name, page in (("round1", render_fuzz(result)), ("round2", render_report(results, HISTORY))):
+    for name, page in (("round1", fuzz_page(result)), ("round2", render_report(results, HISTORY))):
         (tmp_path / name).mkdir()
         (tmp_path / name / "report.html").write_text(page)
     of_run = ListedFinding(Finding("lost", "", "."), ExitCode.ANOMALY, "once", folder=str(tmp_path / "round2"))
-    page = SearchOverview(str(tmp_path), 1, "", ExitCode.ANOMALY, [*result.listed(), of_run], {}).render("")
-    assert re.findall(r'href="\./(.*)">its report', page) == [
+    page = page_of(
+        Document("", ExitCode.ANOMALY, list(finding_sections([*result.listed(), of_run], str(tmp_path), {})))
+    )
+    assert re.findall(r'href="\./(.*?)"', page) == [
         "round1/report.html#finding-1",
         "round1/report.html#finding-2",
         "round2/report.html#anomaly-lost",
@@ -117,7 +121,7 @@ def test_a_finding_of_a_crowded_machine_is_not_shown_as_firm():
     result = programs(Path("round1"), "wrong-snapshot", "stuck-call")
     result.findings[1].crowding = "others used 90% of the CPU"
     result.conclude((), client_ended=False)
-    firm, doubted = render_fuzz(result).split("<h2 id=")[1:]
+    firm, doubted = fuzz_page(result).split("<h2 id=")[1:]
     assert ("crowded" in firm, "(unknown: the machine was crowded)</h2>" in doubted) == (False, True)
     assert "no proof on a crowded machine" in " ".join(fuzz_text(result).split())
     stall = Verdict("progress", "unknown", [Anomaly("stalled-region", [], "It stalled.")], {"stalled-region": 1})

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import cluster_words, write_for_ci
+from quorumquake.harness.campaigns.batch import cluster_words
 from quorumquake.harness.campaigns.job_plan import Demand
 from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
@@ -59,10 +59,11 @@ from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.harness.stored.own_code import WORKLOAD, code_in
 from quorumquake.harness.stored.searches import followed
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
-from quorumquake.reports.explore.page import write_search_page
+from quorumquake.reports.document.publish import publish
+from quorumquake.reports.explore.page import with_page
 from quorumquake.reports.explore.rounds import RoundsSummary
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
-from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.explore.rounds_views import rounds_document
+from quorumquake.reports.terminal.console import say, say_notes
 from quorumquake.reports.words.verdicts import planned_faults
 
 _TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
@@ -193,12 +194,10 @@ def _tested_words(sample: RunSpec, version: str) -> str:
 
 def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
     """Write the page of a search, print its result, and return the exit code."""
-    summary = msgspec.structs.replace(
-        summary, lcov=written_lcov(summary), report=write_search_page(rounds_overview(summary))
-    )
-    show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
-    overview = rounds_overview(summary)
-    return write_for_ci(overview.outcomes(), junit_file, summary.exit_code, summary.tested, headline=overview.headline)
+    summary = msgspec.structs.replace(summary, lcov=written_lcov(summary))
+    document = with_page(rounds_document(summary), summary.folder)
+    json = msgspec.structs.replace(summary, report=document.report) if options.format == "json" else None
+    return publish(document, json=json, details=options.details, junit=junit_file)
 
 
 def limits_of(options: ExploreOptions) -> Limits:

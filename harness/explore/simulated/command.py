@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.batch import run_trials, write_for_ci
+from quorumquake.harness.campaigns.batch import run_trials
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.tally import continued, reserved
@@ -25,16 +25,15 @@ from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.stored.searches import followed
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.explore.page import write_search_page
+from quorumquake.reports.document.publish import publish
+from quorumquake.reports.explore.page import with_page
 from quorumquake.reports.explore.simulated import SearchSummary
 from quorumquake.reports.explore.simulated_views import (
     SEARCH_OF_TIKV,
     LiveSearch,
-    search_overview,
-    search_screen,
-    search_text,
+    simulated_document,
 )
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.console import say
 from quorumquake.reports.words.verdicts import planned_faults
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
@@ -90,13 +89,11 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
         codes.append(ExitCode.INTERRUPTED)
     tally.note_missed()
     code = worst_code([*codes, tally.code])
-    summary, overview = tally.summary, search_overview(tally.summary, code)
-    page = write_search_page(overview) if folder else ""
-    if options.format == "json":
-        show(as_json(summary))
-    else:
-        show(search_text(summary) if options.details else search_screen(summary, code, page))
-    return write_for_ci(overview.outcomes(), junit_file, code, summary.cluster_words, headline=overview.headline)
+    document = simulated_document(tally.summary, code)
+    if folder:
+        document = with_page(document, tally.summary.folder)
+    json = tally.summary if options.format == "json" else None
+    return publish(document, json=json, details=options.details, junit=junit_file)
 
 
 def _checked_search(tally: SimulatedTally, out: Mapping[str, str]) -> RunSearch:

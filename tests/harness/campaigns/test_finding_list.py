@@ -16,11 +16,10 @@ from quorumquake.harness.explore.rounds.summary import summarise_search
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.fuzz.tally import write_finding, write_result
 from quorumquake.harness.fuzz.trial import outcome_of_programs
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
-from quorumquake.reports.fuzz.views import fuzz_text, render_fuzz
 from quorumquake.reports.terminal.console import as_json
 from tests.support.programs import carry_out, program_of
+from tests.support.searches import fuzz_page, fuzz_text, rounds_page, rounds_text
 
 FOUND = [  # in the order in which the search meets them
     ("wrong-snapshot", "1 get a; 1 put b; 1 delete c; 1 commit", "The long one read too much."),
@@ -81,17 +80,24 @@ def test_each_finding_has_a_sentence_and_the_shortest_of_an_anomaly_leads(fuzzed
 
 
 def test_the_pages_have_the_same_order(fuzzed, tmp_path):
-    page = rounds_overview(resumed(tmp_path, outcome_of_programs(fuzzed).findings)).render("")
-    assert order_in("".join(re.findall('href="#finding-.*', page))) == order_in(render_fuzz(fuzzed)) == IN_ORDER
+    page = rounds_page(resumed(tmp_path, outcome_of_programs(fuzzed).findings))
+    assert order_in("".join(re.findall('href="#finding-.*', page))) == order_in(fuzz_page(fuzzed)) == IN_ORDER
     assert "by TiKV [" not in page
 
 
-def test_a_full_screen_cuts_the_sentences_and_keeps_the_known_bugs(tmp_path):
+def test_a_full_screen_keeps_the_sentences_and_the_known_bugs(tmp_path):
     bug = Recognition("a-bug", "a title", "https://example.org/1", "v8.5.4", "matches", fixed_in=("v7.5.6", "v8.5.2"))
     findings = [Finding(f"anomaly-{number}", "", "it is " + "very " * 30, recognised=bug) for number in range(9)]
     screen = rounds_text(resumed(tmp_path, findings))
     assert [("very" in entry, bug.brief in entry) for entry in listed_in(screen)] == [(True, True)] * 9
     assert all(len(line) <= 80 for line in screen.splitlines() if str(tmp_path) not in line)
+
+
+@pytest.mark.parametrize("words", [30, 60, 150])
+def test_the_screen_cuts_no_sentence(tmp_path, words):
+    screen = rounds_text(resumed(tmp_path, [Finding("lost-update", "", f"it is {'very ' * words}wrong. So it is.")]))
+    assert "…" not in screen
+    assert "very wrong" in " ".join(screen.split())
 
 
 def test_a_broken_rule_is_listed_with_what_it_demands(tmp_path):

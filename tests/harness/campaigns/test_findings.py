@@ -1,7 +1,6 @@
 """One panic is one finding in every campaign, and the list of findings begins with the new ones."""
 
 import re
-import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
@@ -26,12 +25,11 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.reports.fuzz.crash import Crash
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import outcomes_of
 from tests.support.programs import program_of
-from tests.support.suites import runs_details, runs_junit
+from tests.support.searches import fuzz_suite, rounds_suite, rounds_text
+from tests.support.suites import runs_details
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 
@@ -111,7 +109,7 @@ def test_one_panic_is_one_finding_in_every_campaign(log, last, findings):
     assert runs_details(seeds).count("\nnew: ") == findings
 
     fuzzed = fuzz_with(*exits, has_program=True)
-    assert len(fuzzed.listed()) == len(ET.fromstring(runs_junit(outcomes_of(fuzzed))).findall("*/failure")) == findings
+    assert len(fuzzed.listed()) == len(fuzz_suite(fuzzed).findall("*/failure")) == findings
 
     programs = [fuzz_with(exits[1], has_program=True), fuzz_with(exits[2], has_program=False)]
     summary = searched(findings_of(runs[0]), *(outcome_of_programs(program).findings for program in programs))
@@ -155,9 +153,11 @@ def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_fir
         [stale],
     )
     text = rounds_text(summary, details=True)
-    lines = text.partition("(exit code 1)\n")[2].splitlines()
-    assert re.findall(r"^\w+:", "\n".join(lines[:7]), re.MULTILINE) == ["new:", "new:", "unknown:", "known:"]
-    assert ("2 rounds" in lines[0], "resembles a-bug" in lines[1], "peer.rs:10" in lines[2]) == (True, True, True)
-    assert max(map(len, lines[:8])) <= 80
+    notes = text.partition("\n\n")[0]
+    listed = re.findall(r"^(new|unknown|known): +(.*(?:\n {12}.*)*)", notes, re.MULTILINE)
+    assert [status for status, _ in listed] == ["new", "new", "unknown", "known"]
+    first, second = (" ".join(words.split()) for _, words in listed[:2])
+    assert ("2 rounds" in first, "resembles a-bug" in first, "peer.rs:10" in second) == (True, True, True)
+    assert max(map(len, notes.splitlines())) <= 80
     assert KNOWN.link in text
-    assert len(ET.fromstring(runs_junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3
+    assert len(rounds_suite(summary).findall("*/failure")) == 3

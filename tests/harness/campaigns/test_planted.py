@@ -12,8 +12,9 @@ from quorumquake.harness.cli.search_folders import write_search_report
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
-from quorumquake.reports.explore.simulated_views import search_screen, search_text
+from quorumquake.reports.explore.simulated_views import simulated_document
 from quorumquake.workloads.parts.registry import mistakes
 from tests.support.forked import quorumquake
 
@@ -43,10 +44,11 @@ def test_a_search_names_it_also_if_an_older_release_has_stored_the_search(tmp_pa
     (tmp_path / "tally.json").write_text(json.dumps(stored))
     summary = read_tally(tmp_path, SimulatedTally).summary
     page = visible(write_search_report(tmp_path))
-    for text in (page, search_screen(summary, ExitCode.ANOMALY, ""), search_text(summary)):
+    document = simulated_document(summary, ExitCode.ANOMALY)
+    for text in (page, screen_text(document), screen_text(document, details=True)):
         assert f"planted bug {BUG}" in plain(text)
-        assert re.search(r"<dt>planted</dt>|\nplanted:", text)
-        assert not re.search(r"<dt>new</dt>|\nnew:", text)
+        assert re.search(r"<b>Planted:|\nplanted:", text)
+        assert not re.search(r"<b>New:|\nnew:", text)
 
 
 @pytest.mark.long

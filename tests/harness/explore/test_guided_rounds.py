@@ -24,9 +24,9 @@ from quorumquake.harness.explore.rounds.source import Rounds
 from quorumquake.harness.explore.rounds.summary import summarise_search
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
-from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.rounds import plan_round
 from tests.support.scripted_worker import Scripted
+from tests.support.searches import rounds_text
 
 
 def search(folder, rounds, fertile="", *, seed=1, machines=1, corpus=None, tally=None):
@@ -228,7 +228,7 @@ def test_the_page_has_the_findings_and_then_the_new_states(tmp_path, last, words
     write_tally(tmp_path, tally)
     page = write_search_report(tmp_path).read_text()
     assert page.index("a read is old") < page.index(words)
-    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY), details=True)
+    assert words in " ".join(rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY), details=True).split())
 
 
 def test_a_round_keeps_its_finding_and_its_folder_if_its_states_cannot_be_read(tmp_path, monkeypatch, capsys):

@@ -24,9 +24,9 @@ from quorumquake.harness.fuzz.trial import ProgramTrial
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.fuzz.steps import KINDS
 from quorumquake.harness.records.shipped import shipped_findings
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.terminal.console import as_json
+from tests.support.searches import rounds_page, rounds_text
 
 
 @pytest.mark.parametrize("finding", shipped_findings().values(), ids=shipped_findings())
@@ -151,8 +151,8 @@ def test_programs_do_not_get_the_steps_that_are_left_out(monkeypatch, tmp_path):
 def test_terminal_report_and_json_name_what_is_untested(tmp_path):
     tally = msgspec.json.decode(msgspec.json.encode(search("v8.1.2", rounds=2)[0]), type=RoundsTally)
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
-    for text in (rounds_text(summary, details=True), rounds_overview(summary).render("")):
-        assert all(fact in text.partition("untested")[2] for fact in ("tikv#18117", "v7.5.6", "v8.5.2"))
+    for text in (rounds_text(summary, details=True), rounds_page(summary)):
+        assert all(fact in text.partition("not tested")[2] for fact in ("tikv#18117", "v7.5.6", "v8.5.2"))
     entries = {omission["finding"]: omission for omission in json.loads(as_json(summary))["left_out"]}
     assert entries["skipped-one-phase-lock"]["fixed_in"] == ["v7.5.6", "v8.5.2"]
 

@@ -25,9 +25,9 @@ from quorumquake.harness.records.diffs import parse_diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay
 from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
 from quorumquake.reports.explore.rounds import NOT_MEASURED
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support.scripted_worker import Scripted
+from tests.support.searches import rounds_page, rounds_suite, rounds_text
 
 FEED = "components/cdc/src/delegate.rs"
 CODE = ChangedCode("kv:1", (CodeFunction("Delegate::sink", FEED, 10, {}, (CodeLine(11, ()),)),))
@@ -181,10 +181,10 @@ def test_a_search_passes_only_if_a_judged_round_ran_a_changed_line_or_none_can_b
 
 def test_the_page_the_tests_for_ci_and_the_lcov_file_name_a_function_that_never_ran(tmp_path):
     summary = summary_of(tmp_path, [IDLE])
-    overview = rounds_overview(summary)
-    assert "Delegate::sink" in overview.render("").partition("The changed lines")[2].partition("</section>")[0]
-    assert ExitCode.UNKNOWN in {outcome.code for outcome in overview.outcomes().values()}
-    assert "Delegate::sink" in overview.outcomes()["explore"].summary
+    suite = rounds_suite(summary)
+    assert "Delegate::sink" in rounds_page(summary).partition("The changed lines")[2].partition("</section>")[0]
+    assert suite.find("*/error[@type='unknown']") is not None
+    assert "Delegate::sink" in suite.findtext("system-out")
     assert written_lcov(summary) == str(tmp_path / "changed-lines.lcov")
 
 

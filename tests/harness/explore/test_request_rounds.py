@@ -15,9 +15,9 @@ from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
-from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.request_results import BROKEN, made_up_searches
 from tests.support.rounds import search_in_memory
+from tests.support.searches import rounds_text
 
 SORT = "single-requests"
 

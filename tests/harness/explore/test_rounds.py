@@ -44,10 +44,10 @@ from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.stored.searches import TALLY
-from quorumquake.reports.explore.rounds_views import rounds_text
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from tests.support.rounds import draw_of, plan_round
 from tests.support.scripted_worker import Scripted
+from tests.support.searches import rounds_text
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
 BANK = Recipe("bank", 1, sort="guided")

@@ -22,10 +22,10 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.run import Finished
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.rounds import plan_round
 from tests.support.scripted_worker import Scripted
+from tests.support.searches import rounds_suite, rounds_text
 
 PARENT = Recipe("scans", 7, ("raft",), {"commit": "async"}, sort="guided")
 KNOWN = replace(FORGOTTEN, recognised=shipped_findings()["forgotten-lock"].match([]))
@@ -67,7 +67,7 @@ def test_each_rule_and_cause_is_a_finding_that_fails_nothing(tmp_path):
         ("known", [1, 2]),
         ("new", [1]),
     ]
-    assert list(rounds_overview(summary).outcomes()) == ["explore"]
+    assert [case.get("name") for case in rounds_suite(summary).iter("testcase")] == ["explore"]
     assert deserves_folder(tally.rounds[0], [])
     write_tally(tmp_path, tally)
     assert "broken rule safe-ts (forgotten-lock)" in write_search_report(tmp_path).read_text()
@@ -127,7 +127,7 @@ def test_an_anomaly_counts_as_harm_only_beside_the_broken_rule(tmp_path, again, 
     tally.rounds.append(Round(2, drawn(tally, 1)[0], ExitCode.ANOMALY, findings))
     drawn(tally, 5)
     assert len(tally.follow_ups["one-vote"]) == variants
-    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY), details=True)
+    assert words in " ".join(rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY), details=True).split())
 
 
 @pytest.mark.usefixtures("no_engine")

@@ -24,8 +24,8 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.stalls.feature import Stalls
 from quorumquake.harness.system.cut_off import CutOff
 from quorumquake.harness.system.signals import StopRequest
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from tests.support.scripted_worker import Scripted
+from tests.support.searches import rounds_page, rounds_suite, rounds_text
 
 LIMIT_S = 600
 PROOF = "a probe has failed"
@@ -66,8 +66,7 @@ def test_a_round_that_drags_on_is_cut_off_and_neither_counts_nor_fails_the_searc
 def test_a_round_that_proves_a_finding_goes_on_and_the_search_says_so(search):
     summary, took_s = search(PROOF)
     assert (took_s > 1.1 * LIMIT_S, summary.cut_off) == (True, [])
-    overview = rounds_overview(summary)
-    for text in (rounds_text(summary), overview.render(""), overview.outcomes()["explore"].summary):
+    for text in (rounds_text(summary), rounds_page(summary), rounds_suite(summary).findtext("system-out")):
         assert PROOF in " ".join(text.split())
 
 

@@ -18,8 +18,8 @@ from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES
 from quorumquake.harness.explore.rounds.summary import summarise_search
 from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
-from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.scripted_worker import Scripted
+from tests.support.searches import rounds_text
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 

@@ -1,7 +1,6 @@
 """The search of fuzz on a store in memory, its verdict, and what the command refuses."""
 
 import json
-import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import hypothesis
@@ -24,11 +23,10 @@ from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.fuzz.triage import REPETITIONS, SHRINK_S
 from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, KINDS, READS
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
-from quorumquake.reports.fuzz.views import fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.words.known import draft_entry
 from tests.support import properties
 from tests.support.programs import carry_out, program_of
-from tests.support.suites import runs_junit
+from tests.support.searches import fuzz_page, fuzz_suite, fuzz_text
 
 
 @pytest.mark.parametrize(
@@ -273,7 +271,7 @@ def concluded(findings, entries=(), policy="unknown", **fields):
 )
 def test_exit_codes_and_junit_agree(by_library, fields, code):
     result = concluded([finding("0 get a", by_library=is_by_library) for is_by_library in by_library], **fields)
-    suite = ET.fromstring(runs_junit(outcomes_of(result)))
+    suite = fuzz_suite(result)
     assert result.exit_code == code
     assert (int(suite.get("failures")), int(suite.get("errors"))) == (code == 1, code > 1)
 
@@ -325,7 +323,7 @@ def test_our_known_file_covers_a_stuck_call_only_after_an_async_commit_with_an_u
 def test_terminal_and_page_have_the_steps():
     result = concluded([finding("0 get a follower; 1 put c; 1 commit async")])
     assert all(fact in fuzz_text(result, details=True) for fact in ("follower", "a = 99", "put c = 2"))
-    page = render_fuzz(result)
+    page = fuzz_page(result)
     assert "get a from a follower" in page
     assert "<b>is wrong" not in page
 

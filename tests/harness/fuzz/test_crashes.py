@@ -15,9 +15,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.fuzz.views import fuzz_text
 from quorumquake.reports.terminal import pace
 from tests.support.programs import program_of
+from tests.support.searches import fuzz_text
 from tests.support.virtual_clock import VirtualClock
 
 # A delete crashes the server, and then never returns. The "address of PD" is the file that records the crash.

@@ -26,12 +26,12 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.explore.new_states import progress_section
-from quorumquake.reports.explore.rounds_views import rounds_overview
+from quorumquake.reports.explore.rounds_views import rounds_headline
 from quorumquake.reports.story.names import stored_key_name
 from quorumquake.reports.timeline.scene import Scene
 from quorumquake.reports.words.verdicts import headline
 from tests.checkers.drill.recorded_runs import Recorded
+from tests.support.searches import rounds_page
 from tests.support.suites import annotate_github, runs_details, runs_junit, runs_screen
 
 LOSS = "26 acknowledged transfers worth 1,415 lost, which TiKV permits after this disaster"
@@ -103,8 +103,8 @@ def test_a_search_names_the_permitted_loss_of_a_round(tmp_path):
     tally = RoundsTally(1, None, {})
     tally.rounds.append(summarise_run(SimpleNamespace(number=1, recipe=Recipe("payments", 1, sort="guided")), finished))
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
-    assert "1 run lost transfers, which TiKV permits" in rounds_overview(summary).headline
-    assert f"valid; {LOSS}" in progress_section(summary.progress)["rows"][0]
+    assert "1 run lost transfers, which TiKV permits" in rounds_headline(summary)
+    assert f"valid; {LOSS}" in rounds_page(summary)
 
 
 def test_only_a_loss_that_breaks_no_promise_is_called_permitted():

@@ -4,9 +4,13 @@ import pytest
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
+from quorumquake.reports.document.model import Document
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.explore.changed_lines import changed_lines, write_lcov
-from quorumquake.reports.explore.changed_lines_views import add_changed_lines, changed_facts, changed_section
-from quorumquake.reports.terminal.first_screen import COLUMNS, FirstScreen
+from quorumquake.reports.explore.changed_lines_views import (
+    changed_blocks,
+    changed_section,
+)
 
 PATH = "components/cdc/src/delegate.rs"
 NAMES = [f"Delegate::sink_{letter}" for letter in "abcdef"]
@@ -22,18 +26,18 @@ RAN = LineCounts({f"{PATH}:11": 2}, {f"{PATH}:10": 2}, stores=3)
 
 
 def words(changed):
-    screen = FirstScreen("1 round", ExitCode.UNKNOWN)
-    add_changed_lines(screen, changed)
-    assert max(map(len, screen.text().splitlines())) <= COLUMNS
-    return f"{screen.text()}\n{changed_facts(changed)}\n{changed_section(changed)}"
+    document = Document("1 round", ExitCode.UNKNOWN, [*changed_blocks(changed), changed_section(changed)])
+    assert max(map(len, screen_text(document).splitlines())) <= 80
+    return " ".join(screen_text(document, details=True).split())
 
 
 def test_each_function_that_never_ran_is_named():
     changed = changed_lines(CODE, [ENTERED])
     assert [function.name for function in changed.not_run] == NAMES[1:]
-    facts = changed_facts(changed)
-    assert all(f"{name} ({PATH}:" in facts["never ran"] for name in NAMES[1:])
-    assert facts["in part"] == f"{NAMES[0]} ({PATH}:10), without lines 11-12"
+    facts, _, table = words(changed).partition("The changed lines")
+    assert all(name in facts.partition("never ran")[2] and name in table for name in NAMES[1:])
+    assert all(f"{PATH}:{function.line}" in table for function in changed.functions)
+    assert f"in part: {NAMES[0]} (delegate.rs:10), without lines 11-12" in facts
 
 
 @pytest.mark.parametrize("rounds", [[ENTERED, None], [RAN, LineCounts(stores=2, lost=1)], [LineCounts(lost=3)]])

@@ -23,14 +23,13 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
-from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
-from quorumquake.reports.fuzz.views import fuzz_text
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.run.screen import run_screen
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.terminal.console import say_notes
 from quorumquake.reports.terminal.first_screen import fit
 from tests.support.forked import quorumquake
+from tests.support.searches import fuzz_text, rounds_page, rounds_text
 from tests.support.suites import runs_screen
 
 COMPAT = Path(__file__).parents[2] / "compat"
@@ -197,7 +196,7 @@ def test_a_search_on_a_real_tikv():
     shown = entries(text)
     assert len(shown["new"]) + len(shown["unknown"]) == len(summary.findings) + len(summary.blind)
     assert shown["repeat"][0].endswith("scenario.toml")
-    page = html.unescape(rounds_overview(summary).render(""))
+    page = html.unescape(rounds_page(summary))
     assert all(entry.warning() in page for entry in summary.known)
 
 

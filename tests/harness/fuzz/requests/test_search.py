@@ -23,7 +23,6 @@ from quorumquake.harness.fuzz.tally import FuzzTally, write_finding
 from quorumquake.harness.fuzz.triage import REPETITIONS
 from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.reports.fuzz.result import FuzzResult
-from quorumquake.reports.fuzz.views import fuzz_facts
 from tests.support.request_bugs import (
     FeedScanSkipsLocks,
     FeedSkipsOnePhase,
@@ -33,6 +32,7 @@ from tests.support.request_bugs import (
     ScanIgnoresLimit,
 )
 from tests.support.request_programs import program_of, trace_on
+from tests.support.searches import fuzz_text
 
 PLAIN = "1 begin; 1 write a; 1 prewrite; 1 commit"
 HEARTBEAT = "1 begin; 1 write ab; 1 prewrite; 1 heartbeat; 1 commit; 2 begin; 2 get a"
@@ -162,7 +162,7 @@ def test_an_unknown_field_of_a_newer_version_is_no_change_and_is_named(draw):
     result = in_lockstep(NewField, ModelStore, ["9.0.0-beta.2", "8.5.4"])
     assert (result.findings, result.exit_code) == ([], ExitCode.VALID)
     assert result.not_compared == ["KvTxnHeartBeat #12", "RawGet #12"]
-    assert "KvTxnHeartBeat #12" in fuzz_facts(result)["ignored"]
+    assert "KvTxnHeartBeat #12" in " ".join(fuzz_text(result, details=True).split()).partition("ignored:")[2]
 
 
 def test_a_harmless_change_is_listed_once_and_fails_only_on_request(draw):
