@@ -20,7 +20,7 @@ from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.drill.compare import compare_drills
 from quorumquake.harness.drill.folder import is_drill
-from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
+from quorumquake.harness.history.run_folder import SPEC, RunFolder
 from quorumquake.harness.records.release_bugs import Build, only_in
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import judge_run, shown_history
@@ -30,12 +30,11 @@ from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.compare.differences import compare_sides
 from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
 from quorumquake.reports.compare.upgrade_costs import costs_of
-from quorumquake.reports.compare.views import comparison_text, render_comparison
-from quorumquake.reports.document.publish import try_writing
+from quorumquake.reports.compare.views import comparison_document
+from quorumquake.reports.document.publish import publish
 from quorumquake.reports.drill.result import DRILL_RESULT
 from quorumquake.reports.statistics.measures import Basis, harness_limit, measure, measure_writes, recoveries
 from quorumquake.reports.statistics.overview import overview
-from quorumquake.reports.terminal.console import as_json, show
 from quorumquake.reports.upgrade.words import steps_in
 from quorumquake.reports.words.advisory import title_of
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bugs_line, builds_of
@@ -94,10 +93,8 @@ def compare(
     if not comparison.differences and not crowded:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
     _add_known_bugs(comparison, *map(_builds_in, folders))
-    show(as_json(comparison) if typed.get("format") == "json" else comparison_text(comparison, page))
-    if page is None:
-        return comparison.code
-    return try_writing(lambda: write_whole(page, render_comparison(comparison, page).encode()), comparison.code)
+    json = comparison if typed.get("format") == "json" else None
+    return publish(comparison_document(comparison, page), json=json, page=page)
 
 
 def _read_side(

@@ -38,6 +38,7 @@ MARKDOWN_MARK: Final = "<!-- quorumquake summary -->"  # a bot can find its earl
 MARKDOWN: Final = OutputKind("a summary of quorumquake", rb"\A" + MARKDOWN_MARK.encode())
 SCENARIO: Final = OutputKind("a scenario", rb"(?m)^[ \t]*scenario[ \t]*=[ \t]*\d")
 PAGE: Final = OutputKind("a page of quorumquake", _OUR_PAGE)
-COMPARISON: Final = OutputKind("the page of a comparison", _OUR_PAGE + rb'.*<table class="stack sides"')
+_OF_COMPARISON: Final = rb'.*(</b>\s*<span>comparison|<table class="stack sides")'  # the table: up to 0.7.0
+COMPARISON: Final = OutputKind("the page of a comparison", _OUR_PAGE + _OF_COMPARISON)
 SOAK_TALLY: Final = OutputKind("a tally of soak", rb'\A\s*\{\s*(\}|"[^"]+"\s*:\s*\{\s*")')
 BUG_TABLE: Final = OutputKind("a Markdown file", rb"(?m)^\| bug \| what is wrong \|", ".md")  # it keeps its text

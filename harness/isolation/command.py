@@ -25,10 +25,11 @@ from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge
+from quorumquake.reports.document.publish import publish
 from quorumquake.reports.isolation.result import CODES, EVIDENCE, LevelRun, Survey, level_row
-from quorumquake.reports.isolation.views import render_survey, survey_text
+from quorumquake.reports.isolation.views import survey_document
 from quorumquake.reports.statistics.overview import overview
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.reports.words.run_facts import run_facts
 from quorumquake.reports.words.verdicts import summary
@@ -85,9 +86,8 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     code = worst_code([*codes, *(CODES[row.verdict] for row in rows)])
     survey = Survey(url, server, default_level, seed, int(code), str(folder.report), rows)
     write_whole(folder.path / "isolation.json", msgspec.json.encode(survey))
-    write_whole(folder.report, render_survey(survey, run_facts(folder)).encode())
-    show(as_json(survey) if options.format == "json" else survey_text(survey).rstrip("\n"))
-    return code
+    json = survey if options.format == "json" else None
+    return publish(survey_document(survey, run_facts(folder)), json=json, page=folder.report)
 
 
 def _run_workloads(

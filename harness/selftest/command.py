@@ -18,9 +18,10 @@ from quorumquake.harness.core.text import count
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.harness.shrink.simulated import shrink, simulate_and_judge
+from quorumquake.reports.document.publish import publish
 from quorumquake.reports.selftest.result import PlantedBugRow
-from quorumquake.reports.selftest.views import selftest_text, write_table
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.selftest.views import selftest_document, write_table
+from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import paced_say
 
 MOST_RUNS: Final = 100
@@ -61,8 +62,8 @@ def selftest(names: Sequence[str], output_format: str | None, scenarios: Path | 
             say(f"interrupted after {len(rows)} of {count(len(chosen), 'bug')}")
             codes.append(ExitCode.INTERRUPTED)
     ordered = [rows[name] for name in chosen if name in rows]
-    show(as_json(ordered) if output_format == "json" else selftest_text(ordered))
-    return worst_code([*codes, *map(_code, ordered)])
+    document = selftest_document(ordered, worst_code([*codes, *map(_code, ordered)]))
+    return publish(document, json=ordered if output_format == "json" else None)
 
 
 def _code(row: PlantedBugRow) -> ExitCode:

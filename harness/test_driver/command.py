@@ -27,8 +27,9 @@ from quorumquake.harness.system.signals import StopRequest
 from quorumquake.harness.test_driver.dialogue import ContractTest
 from quorumquake.harness.test_driver.raw_calls import RAW_CALLS
 from quorumquake.harness.test_driver.suite import TESTS, TRANSACTIONS, ContractSuite
-from quorumquake.reports.terminal.console import as_json, say, show
-from quorumquake.reports.test_driver.views import contract_text
+from quorumquake.reports.document.publish import publish
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.test_driver.views import contract_document
 
 _SINCE: Final = frozendict({**MODES_SINCE, "fair": FAIR_LOCKS_SINCE})  # the first release of TiKV with each capability
 
@@ -63,8 +64,7 @@ def try_driver(typed: Mapping[str, Any]) -> ExitCode:
         except EnvironmentFailure as failure:
             result.failure = str(failure)
     result.conclude()
-    show(as_json(result) if typed.get("format") == "json" else contract_text(result))
-    return result.exit_code
+    return publish(contract_document(result), json=result if typed.get("format") == "json" else None)
 
 
 def _driver_command(spec: RunSpec) -> Sequence[str]:

@@ -1,12 +1,10 @@
-"""A comparison of two releases as text for a terminal, and as a page that a release manager can sign."""
+"""The document of a comparison of two releases. A release manager can sign its page."""
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 from typing import Final
-from urllib.parse import quote
-
-import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import link_label
@@ -20,9 +18,11 @@ from quorumquake.reports.compare.lockstep import LockstepFinding, LockstepSearch
 from quorumquake.reports.compare.result import (
     BETTER,
     MAY_BE_WORSE,
+    SAME,
     TOO_FEW,
     WORSE,
     Change,
+    ComparedRun,
     Comparison,
     Difference,
     Side,
@@ -31,13 +31,28 @@ from quorumquake.reports.compare.result import (
     percent,
     rounded,
 )
-from quorumquake.reports.pages.render import render_page
+from quorumquake.reports.document.model import (
+    Block,
+    Command,
+    Document,
+    Fact,
+    Level,
+    Note,
+    Paragraph,
+    Row,
+    Section,
+    Signature,
+    Table,
+    Text,
+    Words,
+    file_link,
+    verdict_text,
+)
 from quorumquake.reports.statistics.measures import THROUGHPUT, UNANSWERED
-from quorumquake.reports.terminal.text_page import Page
 from quorumquake.reports.upgrade.words import COST_HEADS
-from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bug_rows, method_words
+from quorumquake.reports.words.release_bugs import method_words
 
-INTERVALS: Final = (
+_INTERVALS: Final = (
     "In 99 of 100 comparisons, a change lies within its interval. So B may still be worse by as much as an interval "
     "permits. More runs make it narrower. Latencies cover all planned operations from their planned start; one with "
     ">= rests on operations that gave up or never began."
@@ -46,105 +61,150 @@ _HEADLINES: Final = frozendict({ExitCode.VALID: "No regression found", ExitCode.
 _COST_HEADLINES: Final = frozendict({
     ExitCode.VALID: "The upgrade costs nothing measurable",
     ExitCode.ANOMALY: "The upgrade has a cost",
-})
-_WIDTHS: Final = (10, 10, 9, 16, 16, 14)  # of the columns of ``COST_HEADS`` on a terminal
+}
 _HEADS: Final = ("median of the runs", "A", "B", "change", "interval", "")
-_USAGE_HEADS: Final = ("stores; decides no verdict", "A", "B")
 
 
-def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
-    """Return the comparison in at most 80 columns, as far as names permit. ``page`` is where the page was written."""
-    text = Page()
-    text.verdict(f"{_headline(comparison)} (exit code {int(comparison.code)})", comparison.code)
-    text.add(summary(comparison))
-    text.blank()
-    for name, side in comparison.sides.items():
-        _add_side(text, name, side)
-    _add_changed_bugs(text, comparison)
-    for note in comparison.notes:
-        text.add(note, style="yellow")
-    text.blank()
-    for row in (_HEADS, *map(difference_cells, comparison.differences)):
-        label, a, b, change, interval, state = row
-        start = f"{label} {a:>{max(36 - len(label), 0)}}"  # a long label may take room that the value leaves
-        text.add(f"{start}{b:>10}{change:>7}{interval:>18} {'?' if state == MAY_BE_WORSE else state}".rstrip())
-    _add_usage(text, comparison)
-    if comparison.known:
-        text.blank()
-    for known in comparison.known:
-        text.entry(
-            "known", f"{known.name}: {count(known.a, 'run')} of A, {known.b} of B, {known.upgrade} of the upgrade"
-        )
-    if comparison.upgrade:
-        text.blank()
-        text.entry("upgrade", f"{comparison.upgrade.path}: {_runs(comparison.upgrade)}")
-        for row in (COST_HEADS, *(node.cells for node in comparison.upgrade.nodes)):
-            text.add("".join(f"{cell:<{width}}" for cell, width in zip(row, _WIDTHS, strict=True)).rstrip())
-    if explanation := _explain_intervals(comparison):
-        text.blank()
-        text.add(explanation)
-    _add_lockstep(text, comparison.lockstep)
-    if page:
-        text.blank()
-        text.verbatim("page", str(page))
-    return text.text().rstrip("\n")
+def comparison_document(comparison: Comparison, page: Path | None = None) -> Document:
+    """Return the comparison. Its links lead from ``page`` to the reports of the runs."""
+    folder = page.resolve().parent if page else Path.cwd()
+    subject = "comparison with and without a rolling upgrade" if comparison.is_cost else "comparison of two releases"
+    choices = ("Upgrade", "Do not upgrade") if comparison.is_cost else ("Release B", "Do not release B")
+    blocks = [
+        Paragraph(_summary(comparison)),
+        *(Note("note", note) for note in comparison.notes),
+        _table_of_sides(comparison),
+        *_bug_facts(comparison),
+        _measured(comparison),
+        _resources(comparison),
+        *_anomalies(comparison),
+        _bug_tables(comparison),
+        *([_lockstep(comparison.lockstep, folder)] if comparison.lockstep else ()),
+        *([_upgrade(comparison.upgrade)] if comparison.upgrade else ()),
+        Section("Decision", [Signature(choices)], anchor="approval"),
+        _tables_of_runs(comparison, folder),
+    ]
+    return Document(_headline(comparison), comparison.code, blocks, about=[subject], report=str(page or ""))
 
 
-def _add_side(text: Page, name: str, side: Side) -> None:
-    text.entry(name, f"{side.path}: {_runs(side)}")
-    text.entry("", "; ".join(f"{fact} {value}" for fact, value in side.facts.items() if fact != KNOWN_BUGS))
-    if KNOWN_BUGS in side.facts:
-        text.entry(KNOWN_BUGS, side.facts[KNOWN_BUGS])
+def _table_of_sides(comparison: Comparison) -> Table:
+    sides = comparison.sides.values()
+    names = dict.fromkeys(name for side in sides for name in side.facts)
+    rows = [
+        Row(["runs", *map(_runs, sides)]),
+        *(Row([name, *(side.facts.get(name, "not recorded") for side in sides)]) for name in names),
+        Row(["folder", *(side.path for side in sides)]),
+    ]
+    return Table(["", "A (no upgrade)", "B (upgrade)"] if comparison.is_cost else ["", "A (old)", "B (new)"], rows)
 
 
-def _changed_bugs(comparison: Comparison) -> dict[str, list[KnownBug]]:
-    """Return the known bugs that the upgrade from A to B fixes or introduces, by the heading of each group."""
-    changed = {
-        "mends": [bug for bug in comparison.mended if bug.is_certain],
-        "may mend": [bug for bug in comparison.mended if not bug.is_certain],
-        "brings": [bug for bug in comparison.brought if bug.is_certain],
-        "may bring": [bug for bug in comparison.brought if not bug.is_certain],
-    }
-    return {words: bugs for words, bugs in changed.items() if bugs}
+def _measured(comparison: Comparison) -> Section:
+    rows = [Row([*cells, verdict_text(state)]) for *cells, state in map(difference_cells, comparison.differences)]
+    has_intervals = any(difference.change.low is not None for difference in comparison.differences)
+    table = Table(_HEADS, rows, figures=range(1, 5), caption=_INTERVALS if has_intervals else "")
+    gist = "Medians of the runs, and by how much that of B differs from that of A."
+    return Section("Measured", [table], anchor="numbers", gist=gist)
 
 
-def _add_changed_bugs(text: Page, comparison: Comparison) -> None:
-    for words, bugs in _changed_bugs(comparison).items():
-        names = (link_label(bug.link) if bug.link.startswith("https://") else f'"{bug.title}"' for bug in bugs)
-        text.entry(words, listed(list(names)))
-
-
-def _usage_rows(comparison: Comparison) -> list[tuple[str, ...]]:
+def _resources(comparison: Comparison) -> Section:
     """Return the median of the runs' peaks for each measure, and how many runs had each advisory finding."""
     sides = comparison.sides.values()
     rows = []
     for measure, words in MEASURES.items():
         peaks = [[run.peaks[measure] for run in side.runs if measure in run.peaks] for side in sides]
         if any(peaks):
-            rows.append((f"peak of {words}", *(amount(measure, median(values)) if values else "-" for values in peaks)))
-    reported = sorted({name for side in sides for run in side.runs for name in run.reported})
-    return rows + [
-        (name, *(count(sum(name in run.reported for run in side.runs), "run") for side in sides)) for name in reported
+            rows.append(Row([f"peak of {words}", *(amount(measure, median(own)) if own else "-" for own in peaks)]))
+    for name in sorted({name for side in sides for run in side.runs for name in run.reported}):
+        runs = [sum(name in run.reported for run in side.runs) for side in sides]
+        rows.append(Row([name, *(count(number, "run") for number in runs)]))
+    gist = "The most that a store used in a run, as the median of the runs. Each report has the curves."
+    table = Table(["stores; decides no verdict", "A", "B"], rows, figures=[1, 2])
+    return Section("Resources", [table], anchor="usage", gist=gist)
+
+
+def _anomalies(comparison: Comparison) -> Iterator[Section]:
+    rows = [Row([row.name, str(row.a), str(row.b), _state(row.state)]) for row in comparison.anomalies]
+    table = Table(["anomaly", "seeds of A", "seeds of B", ""], rows, figures=[1, 2])
+    yield Section("Anomalies", [table], anchor="anomalies")
+    rows = [Row([row.name, str(row.a), str(row.b), str(row.upgrade)]) for row in comparison.known]
+    table = Table(["bug", "runs of A", "runs of B", "upgrades"], rows, figures=[1, 2, 3])
+    gist = "Bugs that are accepted for now. They do not count as a difference."
+    yield Section("Known anomalies", [table], anchor="known", gist=gist)
+
+
+def _state(state: str) -> Words:
+    return state if state == SAME else verdict_text(state)
+
+
+def _changed_bugs(comparison: Comparison) -> dict[str, list[KnownBug]]:
+    """Return the known bugs that the upgrade from A to B fixes or introduces, by the verb for each group."""
+    return {
+        "mends": [bug for bug in comparison.mended if bug.is_certain],
+        "may mend": [bug for bug in comparison.mended if not bug.is_certain],
+        "brings": [bug for bug in comparison.brought if bug.is_certain],
+        "may bring": [bug for bug in comparison.brought if not bug.is_certain],
+    }
+
+
+def _bug_facts(comparison: Comparison) -> Iterator[Fact]:
+    for verb, bugs in _changed_bugs(comparison).items():
+        names = [link_label(bug.link) if bug.link.startswith("https://") else f'"{bug.title}"' for bug in bugs]
+        yield Fact(verb, listed(names))
+
+
+def _bug_tables(comparison: Comparison) -> Section:
+    tables = [
+        Section(f"The upgrade {verb}", [Table(["bug", "harm", "state", "report"], list(map(_bug_row, bugs)))])
+        for verb, bugs in _changed_bugs(comparison).items()
     ]
+    gist = f'{method_words()} "May" marks a bug whose first release we do not know, or a build that is no release.'
+    return Section("Known bugs of the releases", tables, anchor="release-bugs", gist=gist, level=Level.PAGE)
 
 
-def _add_usage(text: Page, comparison: Comparison) -> None:
-    if rows := _usage_rows(comparison):
-        text.blank()
-        for label, a, b in (_USAGE_HEADS, *rows):
-            text.add(f"{label:<32}{a:>8}{b:>8}")
+def _bug_row(bug: KnownBug) -> Row:
+    title = bug.title if bug.title.startswith(bug.component) else f"{bug.component}: {bug.title}"
+    report = Text(link_label(bug.link), link=bug.link) if bug.link.startswith("https://") else "none upstream"
+    return Row([title, bug.harm, bug.fix or "no fix known", report])
 
 
-def _add_lockstep(text: Page, searches: LockstepSearches | None) -> None:
-    if searches is None:
-        return
-    text.blank()
-    text.entry("lockstep", _lockstep_words(searches))
+def _lockstep(searches: LockstepSearches, folder: Path) -> Section:
+    blocks: list[Block] = [Paragraph(f"{_lockstep_words(searches)} {searches.undecided}")]
     for finding in searches.findings:
-        text.blank()
-        text.add(f"{finding.signature}: {_standing(finding)}", style="bold" if finding.is_worse else "")
-        text.add(finding.sentence, indent=2)
-        text.verbatim("  report", _table_link(finding.report, finding))
+        link = file_link(os.path.relpath(finding.report, folder), finding.anchor)
+        report = Command("requests", finding.report + (finding.anchor and f"#{finding.anchor}"), link)
+        standing = Fact("verdict", Text(_standing(finding), mark="bad" if finding.is_worse else ""))
+        blocks.append(Section(finding.signature, [Paragraph(finding.sentence), standing, report]))
+    return Section("Changes in lockstep", blocks, anchor="lockstep")
+
+
+def _upgrade(upgrade: UpgradeRuns) -> Section:
+    caption = (
+        "Medians of the runs, and the longest outage of all of them. A forced step stopped a store that still led "
+        "regions; its latency and outage are left out. Each report has the steps of its run."
+    )
+    blocks = [
+        Paragraph(f"The nodes were replaced one by one while clients worked. {upgrade.path} has {_runs(upgrade)}."),
+        Table(COST_HEADS, [Row(node.cells) for node in upgrade.nodes], caption=Text(caption, level=Level.PAGE)),
+    ]
+    return Section("Upgrade from A to B", blocks, anchor="upgrade")
+
+
+def _tables_of_runs(comparison: Comparison, folder: Path) -> Section:
+    sides = {**comparison.sides, **({"upgrade": comparison.upgrade} if comparison.upgrade else {})}
+    heads = ["test", "seed", "verdict", "history", "report"]
+    tables = [
+        Section(name, [Table(heads, [_run_row(run, folder) for run in side.runs])], gist=_runs(side), fold="closed")
+        for name, side in sides.items()
+    ]
+    gist = "Each report explains its verdict. The SHA-256 identifies the history that was recorded."
+    return Section("Runs", tables, anchor="runs", gist=gist, level=Level.PAGE)
+
+
+def _run_row(run: ComparedRun, folder: Path) -> Row:
+    report = Text(Path(run.folder).name, link=file_link(os.path.relpath(Path(run.folder) / REPORT, folder)))
+    return Row(
+        [run.test, str(run.seed), verdict_text(run.verdict), Text(run.history_sha256[:16], is_code=True), report]
+    )
 
 
 def _lockstep_words(searches: LockstepSearches) -> str:
@@ -160,11 +220,7 @@ def _standing(finding: LockstepFinding) -> str:
     return f"{promise}; {'accepted' if finding.accepted else 'B is worse' if finding.is_worse else 'only reported'}"
 
 
-def _table_link(report: str, finding: LockstepFinding) -> str:
-    return f"{report}#{finding.anchor}" if finding.anchor else report
-
-
-def summary(comparison: Comparison) -> str:
+def _summary(comparison: Comparison) -> str:
     """Explain the verdict of a comparison in a sentence or two: what is worse, what is undecided, or neither."""
     if comparison.worse:
         return f"Worse {'with the upgrade' if comparison.is_cost else 'in B'}: {listed(comparison.worse)}."
@@ -183,50 +239,6 @@ def difference_cells(difference: Difference) -> tuple[str, str, str, str, str, s
     a, b = (_value(difference.measure, value, is_lower_bound=is_lower) for value, is_lower in values)
     state = difference.state if difference.state in (WORSE, BETTER, MAY_BE_WORSE) else ""
     return difference.label, a, b, difference.percent, _interval(difference.change), state
-
-
-def render_comparison(comparison: Comparison, page: Path) -> str:
-    """Return the comparison as HTML. Links to the reports of the runs are relative to ``page``."""
-    folder = page.resolve().parent
-    sides = {**comparison.sides, **({"upgrade": comparison.upgrade} if comparison.upgrade else {})}
-    return render_page(
-        "compare/page",
-        _headline(comparison),
-        comparison.code,
-        comparison=comparison,
-        summary=summary(comparison),
-        intervals=_explain_intervals(comparison),
-        facts=_facts(comparison),
-        anomalies=[msgspec.structs.astuple(anomaly) for anomaly in comparison.anomalies],
-        known=[msgspec.structs.astuple(known) for known in comparison.known],
-        changed_bugs={words: bug_rows(bugs) for words, bugs in _changed_bugs(comparison).items()},
-        bugs_method=method_words,
-        usage_heads=_USAGE_HEADS,
-        usage=_usage_rows(comparison),
-        cost_heads=COST_HEADS,
-        runs={name: (_runs(side), side.runs) for name, side in sides.items()},
-        heads=_HEADS,
-        rows=[difference_cells(difference) for difference in comparison.differences],
-        link=lambda run: os.path.relpath(Path(run.folder) / REPORT, folder),
-        lockstep_words=_lockstep_words,
-        standing=_standing,
-        table_link=lambda finding: _table_link(quote(os.path.relpath(finding.report, folder)), finding),
-    )
-
-
-def _facts(comparison: Comparison) -> list[tuple[str, ...]]:
-    """Return table rows of (name, value for A, value for B): the runs, the recorded facts and the folder."""
-    sides = comparison.sides.values()
-    names = dict.fromkeys(name for side in sides for name in side.facts)
-    return [
-        ("runs", *map(_runs, sides)),
-        *((name, *(side.facts.get(name, "not recorded") for side in sides)) for name in names),
-        ("folder", *(side.path for side in sides)),
-    ]
-
-
-def _explain_intervals(comparison: Comparison) -> str:
-    return INTERVALS if any(difference.change.low is not None for difference in comparison.differences) else ""
 
 
 def _headline(comparison: Comparison) -> str:

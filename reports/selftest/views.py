@@ -5,8 +5,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.reports.document.model import (
+    Document,
+    Fact,
+    Note,
+)
 from quorumquake.reports.selftest.result import PlantedBugRow
 from quorumquake.reports.terminal.console import code_cell, table_row, text_cell
 
@@ -31,14 +37,14 @@ def _markdown(row: PlantedBugRow) -> str:
     return table_row(cells) + "\n"
 
 
-def selftest_text(rows: Sequence[PlantedBugRow]) -> str:
+def selftest_document(rows: Sequence[PlantedBugRow], code: ExitCode) -> Document:
     """Return how many bugs were found, and each that was not."""
-    found = [row for row in rows if row.anomaly]
-    lines = [f"{len(found)} of {count(len(rows), 'planted bug')} found on a simulated cluster"]
-    if found:
-        times = [row.cpu_s for row in found]
-        lines[0] += f"; CPU time until then: median {median(times):.0f} s, longest {max(times):.0f} s"
-    return "\n".join([*lines, *(row.headline() for row in rows if not row.anomaly or not row.sound)])
+    times = [row.cpu_s for row in rows if row.anomaly]
+    blocks = [
+        *(Note("missed" if row.sound else "wrong", row.headline()) for row in rows if not row.anomaly or not row.sound),
+        Fact("CPU time", f"median {median(times):.0f} s, longest {max(times):.0f} s for a bug" if times else ""),
+    ]
+    return Document(f"{len(times)} of {count(len(rows), 'planted bug')} found on a simulated cluster", code, blocks)
 
 
 def write_table(path: Path, rows: Mapping[str, PlantedBugRow], order: Sequence[str]) -> None:

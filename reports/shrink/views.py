@@ -1,11 +1,22 @@
-"""The result of ``shrink`` for a real run as text. It gives counts of runs, and never calls a fault needless."""
+"""The document of ``shrink`` for a real run. It gives counts of runs, and never calls a fault needless."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.text import count
+from quorumquake.reports.document.model import (
+    Command,
+    Document,
+    Fact,
+    Note,
+    Row,
+    Section,
+    Table,
+)
 from quorumquake.reports.shrink.result import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM, ShrinkResult, TriedVariant
+
+_CAVEAT: Final = "What it leaves out may still make the bug more likely, and it may not need all that it keeps."
 
 
 def variant_words(kinds: Sequence[str], changes: Mapping[str, Any]) -> str:
@@ -25,26 +36,31 @@ def failure_rate_words(variant: TriedVariant) -> str:
     return f"{subject} failed in {variant.failed_fresh} of {count(variant.fresh, 'fresh run')}."
 
 
-def shrink_text(result: ShrinkResult) -> str:
-    """Return the result for the terminal."""
+def shrink_document(result: ShrinkResult) -> Document:
+    """Return the smallest scenario, and how often each variant had the finding."""
     best = result.best
     if best.folders:
-        lines = [failure_rate_words(best), f"  {variant_words(best.kinds, best.changes)}"]
-        if best.failed_fresh < ENOUGH_FAILURES:
-            lines.append(f"It is not confirmed: that takes {ENOUGH_FAILURES} failures in {FRESH_RUNS} fresh runs.")
-        lines.append("What it leaves out may still make the bug more likely, and it may not need all that it keeps.")
+        headline = failure_rate_words(best).removesuffix(".")
+        doubt = f"the scenario is not confirmed; that takes {ENOUGH_FAILURES} failures in {FRESH_RUNS} fresh runs"
+        notes = [
+            Note("scenario", f"{variant_words(best.kinds, best.changes)}. {_CAVEAT}"),
+            Note("warning", doubt if best.failed_fresh < ENOUGH_FAILURES else ""),
+        ]
     else:
         runs = count(sum(variant.trials + variant.fresh for variant in result.tried), "run")
-        lines = [f"The finding did not come back in {runs}. It may be rare: raise --time-limit and --round-time."]
-    if result.tried:
-        lines += ["", f"Runs with {printable(result.finding)}:", f"  {'search':<8} {'fresh':<8} scenario"]
-    for variant in result.tried:
-        trials = f"{variant.failed_trials} of {variant.trials}" if variant.trials else "-"
-        fresh = f"{variant.failed_fresh} of {variant.fresh}" if variant.fresh else "-"
-        lines.append(f"  {trials:<8} {fresh:<8} {variant_words(variant.kinds, variant.changes)}")
-    lines.append("")
-    lines += [f"also found: {printable(sort)}, in {folder}" for sort, folder in result.other_findings.items()]
-    lines.append(f"repeat:     {result.repeat}")
-    if best.folders:
-        lines.append(f"hand over:  {command_text('bug-report', best.folders[-1])}")
-    return "\n".join(lines)
+        headline = f"The finding did not come back in {runs}"
+        notes = [Note("next", "It may be rare: raise --time-limit and --round-time.")]
+    blocks = [
+        *notes,
+        Section(f"Runs with {result.finding}", [Table(["search", "fresh", "scenario"], list(map(_row, result.tried)))]),
+        *(Fact("also found", f"{sort}, in {folder}") for sort, folder in result.other_findings.items()),
+        Command("repeat", result.repeat),
+        Command("hand over", command_text("bug-report", best.folders[-1]) if best.folders else ""),
+    ]
+    return Document(headline, result.exit_code, blocks)
+
+
+def _row(variant: TriedVariant) -> Row:
+    trials = f"{variant.failed_trials} of {variant.trials}" if variant.trials else "-"
+    fresh = f"{variant.failed_fresh} of {variant.fresh}" if variant.fresh else "-"
+    return Row([trials, fresh, variant_words(variant.kinds, variant.changes)])

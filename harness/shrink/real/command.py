@@ -39,10 +39,11 @@ from quorumquake.harness.shrink.real.variants import (
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.system import machine_clock
 from quorumquake.nemesis.registry import FAULTS
+from quorumquake.reports.document.publish import publish
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.shrink.result import SHRUNK, ShrinkResult, TriedVariant
-from quorumquake.reports.shrink.views import shrink_text, variant_words
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.shrink.views import shrink_document, variant_words
+from quorumquake.reports.terminal.console import say
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
 _LENGTH_MARGIN: Final = 1.5  # times the time that the original run needed to fail
@@ -103,8 +104,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
             write_scenario(file, best)
     result = _result_of(search, repeats, best, save_scenario or folder.scenario, ended)
     _save_result(result, folder, source)
-    show(as_json(result) if typed.get("format") == "json" else shrink_text(result))
-    return result.exit_code
+    return publish(shrink_document(result), json=result if typed.get("format") == "json" else None)
 
 
 def _finding_to_shrink(source: RunFolder, spec: RunSpec, results: Results) -> tuple[str, Anomaly]:

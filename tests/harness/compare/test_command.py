@@ -160,7 +160,7 @@ def test_a_new_anomaly_is_worse_at_once(compare, sets, tmp_path):
     (tmp_path / "known.toml").write_text(draft.replace('link = ""', f'link = "{BUG}"'))
     _, text, _ = compare(sets / "old", tmp_path / "new", "--known", tmp_path / "known.toml")
     assert "a new anomaly" not in text
-    assert "tikv#1 (lost-update): 0 runs of A, 1 of B" in text
+    assert re.search(r"tikv#1 \(lost-update\) +0 +1 ", text)
     folder.results.write_text(json.dumps(json.loads(folder.results.read_text()) | {"failure": "the disk is full"}))
     code, _, errors = compare(sets / "old", tmp_path / "new", "--known", tmp_path / "known.toml")
     assert (code, "no run of a test has ended" in errors) == (ExitCode.USAGE, True)  # the anomaly had hidden this
@@ -262,7 +262,7 @@ def test_the_page_of_a_release_has_the_upgrade_and_what_is_known(compare, upgrad
     rows = [line.split() for line in text.splitlines()]
     assert ["pd1", "1", "of", "1", "7", "s", "2", "s"] in rows
     assert ["kv1", "2", "of", "2", "7", "s", "3", "s"] in rows
-    assert "tikv#1 (server-crash): 0 runs of A, 1 of B, 0 of the upgrade" in text
+    assert re.search(r"tikv#1 \(server-crash\) +0 +1 +0\n", text)
     html = page.read_text()
     assert "tikv#1 (server-crash)" in html
     assert next(upgrade.glob("bank/2*")).name in html

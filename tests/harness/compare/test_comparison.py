@@ -9,7 +9,8 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.reports.compare.change import risk_of_each
 from quorumquake.reports.compare.differences import compare_sides
 from quorumquake.reports.compare.result import SEEDS, ComparedRun, Side
-from quorumquake.reports.compare.views import comparison_text, difference_cells
+from quorumquake.reports.compare.views import comparison_document, difference_cells
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.statistics.rank_test import fewest_runs
 
 
@@ -64,7 +65,7 @@ def test_a_comparison_of_too_few_seeds_names_enough():
     random = np.random.default_rng(1)
     few = compare_sides(side(random, 3), side(random, 3))
     assert few.code == ExitCode.UNKNOWN
-    assert f"at least {SEEDS}" in " ".join(comparison_text(few).split())
+    assert f"at least {SEEDS}" in " ".join(screen_text(comparison_document(few)).split())
     assert fewest_runs(risk_of_each(32)) == SEEDS
 
 

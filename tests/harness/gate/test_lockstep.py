@@ -176,7 +176,7 @@ def test_compare_lists_a_change_with_a_link_to_its_table(monkeypatch, run_gate, 
     assert code == ExitCode.VALID
     for shown in (text, page):
         assert [shown.count(fact) for fact in (SIGNATURE, "1 in A", "2 in B", "80 programs")] == [1] * 4
-    report, anchor = re.search(r'href="(runs/v8.5.4/fuzz/.*?)#(.*?)"', page).groups()
+    report, anchor = re.search(r'href="\./(runs/v8.5.4/fuzz/.*?)#(.*?)"', page).groups()
     assert f'id="{anchor}"' in Path(report).read_text()
 
 

@@ -21,7 +21,8 @@ from quorumquake.harness.test_driver.suite import (
     ContractSuite,
 )
 from quorumquake.harness.test_driver.without_cluster import WITHOUT_CLUSTER
-from quorumquake.reports.test_driver.views import contract_text
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.test_driver.views import contract_document
 from tests.support import memory_driver
 
 SOURCE = Path(memory_driver.__file__).read_text()
@@ -70,7 +71,7 @@ def test_all_that_was_not_tested_is_named():
     result = run_all(driver(" snapshot lock", " snapshots lock"), pessimistic="--without")
     assert result.not_claimed == ["snapshot", "tls", "keyspace"]
     assert set(result.left_out) == {"snapshots", "stale", "pessimistic", "lock-wait", "fair"}
-    assert "pessimistic, lock-wait, fair (--without)" in contract_text(result)
+    assert "pessimistic, lock-wait, fair (--without)" in screen_text(contract_document(result))
 
 
 CONNECT = 'import socket; pd = "pd" in request and socket.create_connection(request["pd"][0].split(":"))'
@@ -128,7 +129,7 @@ def test_a_planted_fault_is_reported_with_its_rule(fault, monkeypatch):
         monkeypatch.setattr(link, "GRACE_S", 0.05)
     result = run_one(name, driver(right, wrong))
     assert ([failed.test for failed in result.failed], result.exit_code) == ([name], ExitCode.ANOMALY)
-    assert words in " ".join(contract_text(result).split())
+    assert words in " ".join(screen_text(contract_document(result)).split())
 
 
 @pytest.mark.long
