@@ -1,7 +1,5 @@
 """Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and of a drill for the index."""
 
-from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,13 +17,11 @@ from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, RunFolder
 from quorumquake.harness.stored.searches import PROGRAMS, RUNS_IN_MEMORY, TALLY, kind_of_search, search_folder_at
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
-from quorumquake.reports.document.model import (
-    Document,
-)
+from quorumquake.reports.document.model import Document
 from quorumquake.reports.document.publish import write_page
 from quorumquake.reports.drill.result import DRILL_RESULT
 from quorumquake.reports.explore.page import search_row, write_search_page
-from quorumquake.reports.explore.rounds_views import rounds_document, rounds_findings, rounds_headline
+from quorumquake.reports.explore.rounds_views import rounds_document, rounds_findings
 from quorumquake.reports.explore.simulated_views import simulated_document
 from quorumquake.reports.fuzz.crash import as_in_a_run
 from quorumquake.reports.fuzz.views import fuzz_document
@@ -41,13 +37,8 @@ def is_of_fuzz(folder: Path) -> bool:
 
 
 class _Search(NamedTuple):
-    """A stored search of ``explore``. Its ``document`` draws a plot, so only a page calls that."""
-
-    seed: int
-    headline: str
-    code: ExitCode
+    document: Document
     findings: list[ListedFinding]
-    document: Callable[[], Document]
 
 
 def _read_search(folder: Path) -> _Search:
@@ -55,20 +46,16 @@ def _read_search(folder: Path) -> _Search:
         simulated = read_tally(folder, SimulatedTally)
         simulated.locate(folder)
         simulated.note_missed()
-        runs, code = simulated.summary, simulated.code
-        return _Search(runs.seed, runs.headline(), code, runs.listed(), partial(simulated_document, runs, code))
+        return _Search(simulated_document(simulated.summary, simulated.code), simulated.summary.listed())
     tally = read_tally(folder, RoundsTally)
-    code = code_of_search(tally)
-    rounds = summarise_search(folder, tally, code)
-    return _Search(
-        rounds.seed, rounds_headline(rounds), code, rounds_findings(rounds), partial(rounds_document, rounds)
-    )
+    summary = summarise_search(folder, tally, code_of_search(tally))
+    return _Search(rounds_document(summary), rounds_findings(summary))
 
 
 def write_search_report(folder: Path) -> Path:
     """Write the page of a search, and the index of the runs in its folder. Return the path of the page."""
     if not is_of_fuzz(folder):
-        return write_search_page(_read_search(folder).document(), folder)
+        return write_search_page(_read_search(folder).document, folder)
     write_page(fuzz_document(read_result(folder)), folder / REPORT)
     return folder / REPORT
 
@@ -88,10 +75,7 @@ def _drill_row(folder: Path) -> IndexRow:
 
 def _search_row(folder: Path) -> IndexRow:
     try:
-        if is_of_fuzz(folder):
-            return fuzz_row(read_result(folder))
-        search = _read_search(folder)
-        return search_row(search.headline, search.code, ["explore", f"seed {search.seed}"])
+        return fuzz_row(read_result(folder)) if is_of_fuzz(folder) else search_row(_read_search(folder).document)
     except UsageError as error:
         return IndexRow("search", sentence=f"{error}.")
 

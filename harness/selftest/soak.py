@@ -21,9 +21,7 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.document.model import (
-    Document,
-)
+from quorumquake.reports.document.model import Document
 from quorumquake.reports.document.publish import publish
 from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
 from quorumquake.reports.explore.simulated_views import soak_document

@@ -1,12 +1,12 @@
-"""The outcomes of many runs as tests for CI."""
+"""The outcomes of many runs, and the findings of a search, as tests for CI."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.reports.campaigns.conclusion import Conclusion
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.campaigns.many_runs import known_in, remarks_of, reported_in, reported_phrase
-from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
 from quorumquake.reports.document.model import Case
 from quorumquake.reports.words.known_matches import KnownEntry
 
@@ -32,6 +32,19 @@ def _case_of(name: str, outcome: RunOutcome) -> Case:
     state = "failure" if outcome.code == ExitCode.ANOMALY else "error"
     details = [outcome.summary, outcome.report]
     return Case(name, state, outcome.verdict, outcome.headline, details=details, output=remarks, took_s=outcome.took_s)
+
+
+def search_case(name: str, code: ExitCode, message: str, *details: str) -> Case:
+    """Return the test for a finding or a search that has this exit code."""
+    if code == ExitCode.VALID:
+        return Case(name, output=[message])
+    state = "failure" if code == ExitCode.ANOMALY else "error"
+    return Case(name, state, verdict_of(code), message, details=[line for line in details if line])
+
+
+def own_code(code: ExitCode, of_findings: Sequence[ExitCode]) -> ExitCode:
+    """Return the exit code of the test for the search itself. It passes if the tests of findings explain ``code``."""
+    return ExitCode.VALID if of_findings and worst_code(of_findings) == code else code
 
 
 def _reported_case(listed: ListedFinding) -> Case:

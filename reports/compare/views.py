@@ -61,7 +61,7 @@ _HEADLINES: Final = frozendict({ExitCode.VALID: "No regression found", ExitCode.
 _COST_HEADLINES: Final = frozendict({
     ExitCode.VALID: "The upgrade costs nothing measurable",
     ExitCode.ANOMALY: "The upgrade has a cost",
-}
+})
 _HEADS: Final = ("median of the runs", "A", "B", "change", "interval", "")
 
 
@@ -202,9 +202,13 @@ def _tables_of_runs(comparison: Comparison, folder: Path) -> Section:
 
 def _run_row(run: ComparedRun, folder: Path) -> Row:
     report = Text(Path(run.folder).name, link=file_link(os.path.relpath(Path(run.folder) / REPORT, folder)))
-    return Row(
-        [run.test, str(run.seed), verdict_text(run.verdict), Text(run.history_sha256[:16], is_code=True), report]
-    )
+    return Row([
+        run.test,
+        str(run.seed),
+        verdict_text(run.verdict),
+        Text(run.history_sha256[:16], is_code=True),
+        report,
+    ])
 
 
 def _lockstep_words(searches: LockstepSearches) -> str:

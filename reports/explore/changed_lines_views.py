@@ -6,15 +6,7 @@ from typing import Final
 from quorumquake.harness.core.text import count
 from quorumquake.harness.records.changed_code import ChangedCode, place
 from quorumquake.reports.document.lists import first_names
-from quorumquake.reports.document.model import (
-    Block,
-    Fact,
-    Level,
-    Note,
-    Row,
-    Section,
-    Table,
-)
+from quorumquake.reports.document.model import Block, Fact, Level, Note, Row, Section, Table
 from quorumquake.reports.explore.changed_lines import ChangedFunction, ChangedLines
 
 _NOTHING_TO_RUN: Final = "the diff changes no executable line of the server"

@@ -1,20 +1,14 @@
 """How many new states the rounds of a search have reached, so that a user sees when to stop it."""
 
 from collections.abc import Sequence
+from functools import partial
 from itertools import accumulate
 from typing import Any, Final
 
 from markupsafe import Markup
 
 from quorumquake.harness.core.text import count
-from quorumquake.reports.document.model import (
-    Figure,
-    Level,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-)
+from quorumquake.reports.document.model import Figure, Level, Paragraph, Row, Section, Table
 from quorumquake.reports.explore.rounds import RoundProgress
 from quorumquake.reports.figures.plots import INK, OKAY, figure_of
 
@@ -55,7 +49,7 @@ def progress_sections(rounds: Sequence[RoundProgress]) -> list[Section]:
         for round_ in rounds
     ]
     table = Table(["round", "workload", "faults", "verdict", "new states"], rows, figures=[4])
-    plot = [Paragraph(trend(rounds)), Figure(_figure(rounds), _CAPTION)]
+    plot = [Paragraph(trend(rounds)), Figure(partial(_figure, rounds), _CAPTION)]
     return [
         Section("New states over time", plot, anchor="progress", level=Level.PAGE),
         Section("The rounds", [table], anchor="rounds", fold="closed", level=Level.PAGE),

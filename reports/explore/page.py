@@ -12,8 +12,9 @@ from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageErr
 from quorumquake.harness.core.finding import FAILED, UNKNOWN
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.history.run_folder import REPORT, read_regular
+from quorumquake.reports.campaigns.cases import own_code, search_case
+from quorumquake.reports.campaigns.findings import leading_finding, linked_notes
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
-from quorumquake.reports.campaigns.search import case_of, leading_finding, linked_notes, own_code
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.document.model import (
     Block,
@@ -60,7 +61,7 @@ def finding_sections(
         yield Section(title, blocks, anchor=f"finding-{number}", gist=gist, level=Level.SUMMARY)
 
 
-def search_cases(findings: Sequence[ListedFinding], code: ExitCode, headline: str) -> list[Case]:
+def explore_cases(findings: Sequence[ListedFinding], code: ExitCode, headline: str) -> list[Case]:
     """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
     failing = [
         listed
@@ -70,14 +71,14 @@ def search_cases(findings: Sequence[ListedFinding], code: ExitCode, headline: st
         and (listed.code != ExitCode.UNKNOWN or code == ExitCode.UNKNOWN)  # a search may pass with a few unknown trials
     ]
     cases = {case.name: case for case in map(_case_of_finding, failing)}
-    return [*cases.values(), case_of("explore", own_code(code, [listed.code for listed in failing]), headline)]
+    return [*cases.values(), search_case("explore", own_code(code, [listed.code for listed in failing]), headline)]
 
 
 def _case_of_finding(listed: ListedFinding) -> Case:
     finding, folder = listed.finding, _report_folder(listed)
     name = printable(listed.title, 200) + (f" (known: {finding.match})" if finding.match else "")
     text = f"{finding.recognised.sentence} {finding.summary}" if finding.recognised else finding.summary
-    return case_of(name, listed.code, f"{name}, {listed.where}", text, str(folder / REPORT) if folder else "")
+    return search_case(name, listed.code, f"{name}, {listed.where}", text, str(folder / REPORT) if folder else "")
 
 
 def _report_on(listed: ListedFinding, search_folder: str) -> Iterator[Command]:
@@ -108,9 +109,10 @@ def _report_folder(listed: ListedFinding) -> Path | None:
     return folder if os.path.isfile(folder / REPORT) else None  # noqa: PTH113 (it never raises)
 
 
-def search_row(headline: str, code: ExitCode, about: Sequence[str]) -> IndexRow:
+def search_row(document: Document) -> IndexRow:
     """Return a search as a row of an index."""
-    return IndexRow("search", verdict=verdict_of(code), sentence=f"{headline}.", about="; ".join(about))
+    about = "; ".join(document.about)
+    return IndexRow("search", verdict=verdict_of(document.code), sentence=f"{document.headline}.", about=about)
 
 
 def write_search_page(document: Document, folder: Path) -> Path:
@@ -119,7 +121,7 @@ def write_search_page(document: Document, folder: Path) -> Path:
     index = Fact("runs", Text("all runs that the search has kept" if runs else "", link=file_link(INDEX)))
     write_page(replace(document, blocks=[*document.blocks, index]), folder / REPORT)
     if runs:
-        write_index(folder, runs, {folder: search_row(document.headline, document.code, document.about)})
+        write_index(folder, runs, {folder: search_row(document)})
     return folder / REPORT
 
 

@@ -9,19 +9,17 @@ from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Doubt
-from quorumquake.reports.campaigns.findings import (
-    known_notes,
-)
+from quorumquake.reports.campaigns.cases import known_cases
+from quorumquake.reports.campaigns.findings import known_notes
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
 from quorumquake.reports.campaigns.many_runs import losses_words
-from quorumquake.reports.campaigns.search import known_cases
 from quorumquake.reports.campaigns.trial import verdict_counts
 from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import Block, Command, Document, Fact, Level, Note, Text, file_link
 from quorumquake.reports.explore.changed_lines import LCOV
 from quorumquake.reports.explore.changed_lines_views import changed_blocks, changed_section
 from quorumquake.reports.explore.new_states import progress_sections, trend, workload_shares
-from quorumquake.reports.explore.page import finding_blocks, finding_sections, search_cases
+from quorumquake.reports.explore.page import explore_cases, finding_blocks, finding_sections
 from quorumquake.reports.explore.rounds import NOT_MEASURED, RoundsFinding, RoundsSummary
 from quorumquake.reports.terminal.first_screen import REST_WITHOUT_REPORT
 from quorumquake.reports.words.known_matches import KnownEntry
@@ -33,7 +31,7 @@ def round_numbers(numbers: list[int]) -> str:
     return f"{'round' if len(numbers) == 1 else 'rounds'} {listed([str(number) for number in numbers])}"
 
 
-def rounds_headline(summary: RoundsSummary) -> str:
+def _headline(summary: RoundsSummary) -> str:
     """Count the rounds by verdict, and name their anomalies and what a valid verdict leaves unchecked."""
     ranked = new_first([finding.listed() for finding in summary.findings])
     verdicts = verdict_counts(summary.verdicts, [row.finding.name for row in ranked if row.code == ExitCode.ANOMALY])
@@ -68,7 +66,7 @@ def _blind_spot(reason: str, summary: RoundsSummary) -> ListedFinding:
 
 def rounds_document(summary: RoundsSummary) -> Document:
     """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
-    headline, findings, code = rounds_headline(summary), rounds_findings(summary), summary.exit_code
+    headline, findings, code = _headline(summary), rounds_findings(summary), summary.exit_code
     remarks = {finding.listed().finding.key: _remarks(finding) for finding in summary.findings}
     for entry in summary.known:
         remarks[_accepted(entry).finding.key] = [Fact("accepted", entry.words(summary.rounds))]
@@ -91,7 +89,7 @@ def rounds_document(summary: RoundsSummary) -> Document:
         headline,
         code,
         blocks,
-        cases=[*search_cases(findings, code, headline), *known_cases(summary.known, summary.rounds)],
+        cases=[*explore_cases(findings, code, headline), *known_cases(summary.known, summary.rounds)],
         about=["explore", f"seed {summary.seed}"],
         footer=REST_WITHOUT_REPORT,
         bugs=[row.finding.recognised for row in findings],

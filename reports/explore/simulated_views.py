@@ -11,11 +11,10 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.system import machine_clock
-from quorumquake.reports.campaigns.findings import finding_notes
-from quorumquake.reports.campaigns.search import leading_finding
+from quorumquake.reports.campaigns.findings import finding_notes, leading_finding
 from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import Command, Document, Fact, Level, Note, Row, Section, Table
-from quorumquake.reports.explore.page import finding_blocks, finding_sections, search_cases
+from quorumquake.reports.explore.page import explore_cases, finding_blocks, finding_sections
 from quorumquake.reports.explore.simulated import SearchSummary
 from quorumquake.reports.terminal.first_screen import REST_WITHOUT_REPORT
 from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace
@@ -78,7 +77,7 @@ def simulated_document(summary: SearchSummary, code: ExitCode) -> Document:
         summary.headline(),
         code,
         blocks,
-        cases=search_cases(findings, code, summary.headline()),
+        cases=explore_cases(findings, code, summary.headline()),
         about=["explore", f"seed {summary.seed}"],
         footer=REST_WITHOUT_REPORT,
     )

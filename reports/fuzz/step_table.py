@@ -3,16 +3,7 @@
 from typing import Final
 
 from quorumquake.harness.core.text import listed, printable
-from quorumquake.harness.records.fuzz.steps import (
-    EDGES,
-    FAULTS,
-    HISTORIES,
-    ORDERS,
-    SCANS,
-    FeedEvent,
-    Step,
-    StepOutcome,
-)
+from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, HISTORIES, ORDERS, SCANS, FeedEvent, Step, StepOutcome
 from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.request_table import request_rows, setting_of_requests
 from quorumquake.reports.fuzz.result import FuzzResult

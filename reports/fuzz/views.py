@@ -13,14 +13,10 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.harness.records.fuzz.steps import (
-    SUBSCRIBE,
-)
-from quorumquake.reports.campaigns.findings import (
-    known_notes,
-)
+from quorumquake.harness.records.fuzz.steps import SUBSCRIBE
+from quorumquake.reports.campaigns.cases import known_cases, own_code, search_case
+from quorumquake.reports.campaigns.findings import known_notes, leading_finding, linked_notes
 from quorumquake.reports.campaigns.listed import list_order, new_first
-from quorumquake.reports.campaigns.search import case_of, known_cases, leading_finding, linked_notes, own_code
 from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import (
     Case,
@@ -192,7 +188,10 @@ def _cases(result: FuzzResult) -> list[Case]:
         name = finding.signature + (f", {Path(finding.folder).name}" if finding.signature in cases else "")
         known = f"{finding.recognised.sentence} " if finding.recognised else ""
         text = known + finding.violation.explanation
-        cases[name] = case_of(name, ExitCode(finding.exit_code), _heading(finding), text, report)
+        cases[name] = search_case(name, ExitCode(finding.exit_code), _heading(finding), text, report)
     crashes = [crash.sentence for crash in result.loose_crashes()]
     code = own_code(ExitCode(result.exit_code), [] if crashes else [ExitCode(found.exit_code) for found in failing])
-    return [*cases.values(), replace(case_of(CHECKER, code, result.headline, *crashes, report), took_s=result.took_s)]
+    return [
+        *cases.values(),
+        replace(search_case(CHECKER, code, result.headline, *crashes, report), took_s=result.took_s),
+    ]

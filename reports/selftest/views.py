@@ -8,11 +8,7 @@ from statistics import median
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.reports.document.model import (
-    Document,
-    Fact,
-    Note,
-)
+from quorumquake.reports.document.model import Document, Fact, Note
 from quorumquake.reports.selftest.result import PlantedBugRow
 from quorumquake.reports.terminal.console import code_cell, table_row, text_cell
 

@@ -5,15 +5,7 @@ from typing import Any, Final
 
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.text import count
-from quorumquake.reports.document.model import (
-    Command,
-    Document,
-    Fact,
-    Note,
-    Row,
-    Section,
-    Table,
-)
+from quorumquake.reports.document.model import Command, Document, Fact, Note, Row, Section, Table
 from quorumquake.reports.shrink.result import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM, ShrinkResult, TriedVariant
 
 _CAVEAT: Final = "What it leaves out may still make the bug more likely, and it may not need all that it keeps."

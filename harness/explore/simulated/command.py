@@ -28,11 +28,7 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.publish import publish
 from quorumquake.reports.explore.page import with_page
 from quorumquake.reports.explore.simulated import SearchSummary
-from quorumquake.reports.explore.simulated_views import (
-    SEARCH_OF_TIKV,
-    LiveSearch,
-    simulated_document,
-)
+from quorumquake.reports.explore.simulated_views import SEARCH_OF_TIKV, LiveSearch, simulated_document
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.words.verdicts import planned_faults
 

@@ -30,12 +30,7 @@ from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_t
 from quorumquake.harness.run.stored import check_of
 from quorumquake.harness.shrink.real.search import OVERHEAD_S, Repeat, Variant, VariantSearch
 from quorumquake.harness.shrink.real.suspicion import suspicion_of
-from quorumquake.harness.shrink.real.variants import (
-    VariantScenarios,
-    keeps_times,
-    options_in_docker,
-    simpler_values,
-)
+from quorumquake.harness.shrink.real.variants import VariantScenarios, keeps_times, options_in_docker, simpler_values
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.system import machine_clock
 from quorumquake.nemesis.registry import FAULTS

@@ -28,12 +28,7 @@ from quorumquake.harness.explore.rounds.length import next_length_s
 from quorumquake.harness.explore.rounds.one_round import RoundResult
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.source import Rounds
-from quorumquake.harness.explore.rounds.summary import (
-    code_of_rounds,
-    grouped_findings,
-    shared_traits,
-    summarise_search,
-)
+from quorumquake.harness.explore.rounds.summary import code_of_rounds, grouped_findings, shared_traits, summarise_search
 from quorumquake.harness.explore.rounds.survey import EngineSurvey
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.fuzz.trial import outcome_of_programs

@@ -26,7 +26,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.explore.rounds_views import rounds_headline
+from quorumquake.reports.explore.rounds_views import rounds_document
 from quorumquake.reports.story.names import stored_key_name
 from quorumquake.reports.timeline.scene import Scene
 from quorumquake.reports.words.verdicts import headline
@@ -103,7 +103,7 @@ def test_a_search_names_the_permitted_loss_of_a_round(tmp_path):
     tally = RoundsTally(1, None, {})
     tally.rounds.append(summarise_run(SimpleNamespace(number=1, recipe=Recipe("payments", 1, sort="guided")), finished))
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
-    assert "1 run lost transfers, which TiKV permits" in rounds_headline(summary)
+    assert "1 run lost transfers, which TiKV permits" in rounds_document(summary).headline
     assert f"valid; {LOSS}" in rounds_page(summary)
 
 

@@ -7,10 +7,7 @@ from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, 
 from quorumquake.reports.document.model import Document
 from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.explore.changed_lines import changed_lines, write_lcov
-from quorumquake.reports.explore.changed_lines_views import (
-    changed_blocks,
-    changed_section,
-)
+from quorumquake.reports.explore.changed_lines_views import changed_blocks, changed_section
 
 PATH = "components/cdc/src/delegate.rs"
 NAMES = [f"Delegate::sink_{letter}" for letter in "abcdef"]
