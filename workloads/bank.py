@@ -60,11 +60,9 @@ class Bank(InEpochs):
         WorkloadOption("total", 800, "the money in all accounts together", minimum=1),
         WorkloadOption("max_transfer", 5, "the largest amount moved at once", minimum=1),
         read_share(),
-        WorkloadOption("scans", "forward", "the direction of scans", tuple(VIAS_BY_SCANS), added_later=True),
-        WorkloadOption(
-            "lock_runs", 0, "the longest run of lock and rollback records on one account", minimum=0, added_later=True
-        ),
-        WorkloadOption("load", UNIFORM, "how operations choose their accounts", (UNIFORM, SPREAD), added_later=True),
+        WorkloadOption("scans", "forward", "the direction of scans", tuple(VIAS_BY_SCANS)),
+        WorkloadOption("lock_runs", 0, "the longest run of lock and rollback records on one account", minimum=0),
+        WorkloadOption("load", UNIFORM, "how operations choose their accounts", (UNIFORM, SPREAD)),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

@@ -69,9 +69,7 @@ class Payments(TxnWorkload):
         WorkloadOption("accounts", 2000, "how many accounts there are", minimum=2),
         WorkloadOption("regions", 20, "over how many regions the accounts are spread", minimum=1),
         WorkloadOption("deadline", 3, "after how many seconds a payment or a read gives up", minimum=1),
-        WorkloadOption(
-            "whole_read_every", 0, "the seconds between two reads of all accounts; 0 means never", added_later=True
-        ),
+        WorkloadOption("whole_read_every", 0, "the seconds between two reads of all accounts; 0 means never"),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

@@ -15,13 +15,9 @@ from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Key, Keyspace, Refused, TxnClient
 from quorumquake.workloads.parts.values import decode, encode
 
-BATCH: Final = WorkloadOption("batch", 4, "the most keys of a batch or a scan", minimum=2, added_later=True)
+BATCH: Final = WorkloadOption("batch", 4, "the most keys of a batch or a scan", minimum=2)
 ARGUMENTS: Final = WorkloadOption(
-    "arguments",
-    "plain",
-    "`extreme` has long and binary keys, and scans with tight limits",
-    ("plain", "extreme"),
-    added_later=True,
+    "arguments", "plain", "`extreme` has long and binary keys, and scans with tight limits", ("plain", "extreme")
 )
 _TAILS: Final = (b"", b"\0", b"\xff" * 3_400, b"\0" * 9, b"\xff" * 9)  # TiKV encodes keys in groups of 8 bytes
 NOT_SWAPPED: Final = "unexpected-value"

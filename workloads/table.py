@@ -54,9 +54,7 @@ class Table(Bank):
         read_share(60),
         *(each for each in Bank.OPTIONS if each.name in ("scans", "lock_runs")),
         WorkloadOption(LOOKUPS, "on", "whether stores also look up the rows of an index", ("on", "off")),
-        WorkloadOption(
-            MIN_LOOKUPS, 0, "with fewer lookups, the run is unknown; 1 if you write lookups=on", added_later=True
-        ),
+        WorkloadOption(MIN_LOOKUPS, 0, "with fewer lookups, the run is unknown; 1 if you write lookups=on"),
         WorkloadOption(ENGINE_MB, 0, "switches the in-memory engine on, with this capacity in MB"),
     )
 

@@ -34,7 +34,7 @@ from quorumquake.checkers.register.explain import OperationNarrator
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.verdict import Validity
 
-IMPOSSIBLE: Final = object()  # the result of ``step`` if the action contradicts the state
+IMPOSSIBLE: Final = sentinel("IMPOSSIBLE")  # the result of ``step`` if the action contradicts the state
 
 Action = tuple[int, Any, Any]  # the access, the value, and the value that a cas expects
 

@@ -19,14 +19,10 @@ if TYPE_CHECKING:  # a protocol would resolve a lazy import, and numpy is slow t
 # Generators.
 
 
-class Pending:
-    """A generator returns ``PENDING`` if it has no operation now, but may have one later."""
-
-    def __repr__(self) -> str:
-        return "PENDING"
-
-
-PENDING: Final = Pending()
+PENDING: Final = sentinel("PENDING")
+"""A generator returns this if it has no operation now, but may have one later."""
+Pending = sentinel
+"""The type of ``PENDING``, for annotations and ``isinstance``."""
 
 
 class Context(msgspec.Struct):
@@ -238,7 +234,6 @@ class WorkloadOption(msgspec.Struct, frozen=True):
     help: str
     choices: tuple[str, ...] = ()
     minimum: int = 0
-    added_later: bool = False  # stored runs may lack the option, and then have its default
 
 
 Claim = Literal[

@@ -6,7 +6,7 @@ import quorumquake
 from quorumquake.harness.gate.command import _runs
 from quorumquake.harness.gate.file import read_gate
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.workloads.parts.base import MISTAKE
+from quorumquake.harness.stored.workload_options import ADDED_LATER
 from tests.compat.conftest import call
 
 # What each workload had in its first release, and so what all of its stored runs have.
@@ -43,8 +43,8 @@ OLD_MODE = 'workload-opt = { mode = "pessimistic" }\n'
 
 @pytest.mark.parametrize(("workload", "stored"), ALWAYS_STORED.items())
 def test_a_stored_run_needs_no_option_that_its_release_lacked(workload, stored):
-    needed = {option.name for option in quorumquake.WORKLOADS[workload].OPTIONS if not option.added_later}
-    assert needed <= {MISTAKE, *stored.split()}
+    needed = {option.name for option in quorumquake.WORKLOADS[workload].OPTIONS} - ADDED_LATER
+    assert needed <= set(stored.split())
 
 
 @pytest.mark.parametrize(("typed", "locks"), [((), "pessimistic"), (("--locks", "mixed"), "mixed")])

@@ -13,7 +13,7 @@ from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, in
 
 LAYOUT = AccountKeys("t", 3)
 CODEC = RecordCodec("t")
-HANG = object()
+HANG = sentinel("HANG")
 
 
 class Store:

@@ -29,7 +29,8 @@ from quorumquake.harness.core.user_errors import explain, method_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.table.keys import TABLE_PREFIX
 from quorumquake.harness.stored.own_code import UnnamedWorkload
-from quorumquake.workloads.parts.base import MISTAKE, TxnWorkload
+from quorumquake.harness.stored.workload_options import ADDED_LATER
+from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_checkers, check_class
 
 GROUP: Final = "quorumquake.workloads"
@@ -94,7 +95,7 @@ def make_workload(name: str, options: Mapping[str, Any], run_id: str) -> Workloa
         UsageError: an option is missing or wrong.
     """
     found = workload_class(name)
-    required = [each.name for each in found.OPTIONS if not each.added_later and each.name != MISTAKE]
+    required = [option.name for option in found.OPTIONS if option.name not in ADDED_LATER]
     if missing := [name for name in required if name not in options]:
         raise UsageError(f"the spec of the run has no value for the workload option {missing[0]}")
     return _create(found, resolve_workload_options(found.OPTIONS, options), run_id)
