@@ -175,7 +175,7 @@ class FalseFailures:
             reader, key = shown[writer]
             mention(Facts.of_message(str(error)))
             what = f"{'account' if self._is_bank else 'key'} {mention_key(key)}"
-            denied, read = (int(history.pair[each.index]) for each in (op, reader))
+            denied, read = (int(history.pair[operation.index]) for operation in (op, reader))
             is_go = library.startswith("client-go")
             call = "ErrResultUndetermined, Commit" if is_go else "an undetermined outcome, the commit"
             return [denied, read], (

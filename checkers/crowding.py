@@ -20,7 +20,7 @@ def doubt_timed(verdict: Verdict, samples: Sequence[Sample]) -> Verdict:
         return verdict
     doubt = f"the machine was crowded ({next(iter(doubted.values()))}), which may have caused {listed(list(doubted))}"
     note = "; ".join(filter(None, (doubt, verdict.note)))
-    proved = [each for each in verdict.anomalies if each.name not in doubted]
+    proved = [anomaly for anomaly in verdict.anomalies if anomaly.name not in doubted]
     counts = {name: number for name, number in verdict.counts.items() if name not in doubted}
     if proved or counts:
         return replace(verdict, anomalies=proved, counts=counts, note=note, rest="unknown")
@@ -29,15 +29,15 @@ def doubt_timed(verdict: Verdict, samples: Sequence[Sample]) -> Verdict:
 
 def doubted_in(results: Results) -> list[str]:
     """Return the names of the anomalies that have left a crowded run without a verdict."""
-    undecided = [each for each in results.verdicts if each.valid == "unknown" and results.crowding]
-    return [name for each in undecided for name in each.counts if rests_on_time(name)]
+    undecided = [verdict for verdict in results.verdicts if verdict.valid == "unknown" and results.crowding]
+    return [name for verdict in undecided for name in verdict.counts if rests_on_time(name)]
 
 
 def _excuse(name: str, verdict: Verdict, samples: Sequence[Sample]) -> str:
     """Return the crowding that explains each anomaly of this name; empty if one of them had a calm machine."""
     if not rests_on_time(name):
         return ""
-    reasons = [_crowding_at(each, samples) for each in verdict.anomalies if each.name == name]
+    reasons = [_crowding_at(anomaly, samples) for anomaly in verdict.anomalies if anomaly.name == name]
     return reasons[0] if reasons and all(reasons) else ""
 
 

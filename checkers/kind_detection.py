@@ -80,8 +80,8 @@ def _shape(op: Op) -> Hashable:
         if not isinstance(value, list) or not depth:
             return type(value)
         if len(value) > 3 or (value and isinstance(value[0], list)):
-            return frozenset(shape(each, depth - 1) for each in value)
-        return (micro_op_name(value), *(shape(each, depth - 1) for each in value))
+            return frozenset(shape(part, depth - 1) for part in value)
+        return (micro_op_name(value), *(shape(part, depth - 1) for part in value))
 
     return op.f, op.type, shape(op.value, 2)
 
@@ -91,7 +91,7 @@ def _fitting(clients: Sequence[Op], name: str) -> list[str]:
     contradicting: dict[str, int] = {}
     is_proved: set[str] = set()
     for kind in sorted(KINDS.values(), key=lambda kind: [*map(kind.recognises, clients[:_GLANCE])].count(False)):
-        most = min((contradicting[each] for each in is_proved), default=len(clients))
+        most = min((contradicting[name] for name in is_proved), default=len(clients))
         contradicting[kind.name] = 0
         for answer in map(kind.recognises, clients):
             contradicting[kind.name] += answer is False
@@ -99,12 +99,12 @@ def _fitting(clients: Sequence[Op], name: str) -> list[str]:
                 is_proved.add(kind.name)
             if contradicting[kind.name] > most:  # it cannot be the best any more
                 break
-    proved = [each for each in KINDS if each in is_proved]
+    proved = [name for name in KINDS if name in is_proved]
     candidates = proved or KINDS
-    fewest = min(contradicting[each] for each in candidates)
-    best = [each for each in candidates if contradicting[each] == fewest]
+    fewest = min(contradicting[name] for name in candidates)
+    best = [name for name in candidates if contradicting[name] == fewest]
     if len(best) > 1:  # each operation may fit, but not all of them together
-        best = [each for each in best if _fits(clients, KINDS[each].encoder())] or best
+        best = [name for name in best if _fits(clients, KINDS[name].encoder())] or best
     if not fewest or (len(best) == 1 and fewest * 2 < len(clients) and proved):
         return best
     done = ", ".join(f"{f!a:.40}" for f in sorted({op.f for op in clients})[:_NAMED])

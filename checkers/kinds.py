@@ -86,16 +86,16 @@ def _transaction(write: str, *, of_lists: bool) -> Callable[[Op], bool | None]:
         if not isinstance(op.value, list):
             return False
         found = None
-        for each in op.value:
-            name = micro_op_name(each)
+        for micro_op in op.value:
+            name = micro_op_name(micro_op)
             if name not in ("r", write):
                 return False
-            is_list = isinstance(each[2], list)
+            is_list = isinstance(micro_op[2], list)
             if name == write:
                 if is_list and not of_lists:
                     return False
                 found = True
-            elif each[2] is not None:
+            elif micro_op[2] is not None:
                 if is_list is not of_lists:
                     return False
                 found = True

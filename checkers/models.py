@@ -99,8 +99,8 @@ _STRONGER: Final[Mapping[str, tuple[str, ...]]] = frozendict(_of_table()) | {
 def stronger(model: str) -> list[str]:
     """Return the model and all models that imply it, weaker ones first."""
     found = [model]
-    for each in found:
-        found += [above for above in _STRONGER[each] if above not in found]
+    for weaker in found:
+        found += [above for above in _STRONGER[weaker] if above not in found]
     return found
 
 
@@ -140,11 +140,11 @@ def closed(models: Mapping[str, Validity]) -> dict[str, Validity]:
     """
     found: dict[str, Validity] = dict(models)
     for model in models:
-        above = [each for each in stronger(model) if each in models]
+        above = [above for above in stronger(model) if above in models]
         if models[model] is False:
             found |= dict.fromkeys(above, False)
     for model in models:
-        if any(found[each] is True for each in stronger(model) if each in models):
+        if any(found[above] is True for above in stronger(model) if above in models):
             if found[model] is False:
                 raise ValueError(f"{model} cannot be broken if a stronger model holds")
             found[model] = True

@@ -18,7 +18,7 @@ def missing_checks(history: History, checkers: Sequence[Checker]) -> list[str]:
     if set(BANK_ENCODER.fields) <= history.fields.keys():
         if (history.fields["flags"] & READ_LATER).any():
             lacks = "when pessimistic transfers read their accounts"
-    elif any(isinstance(each, Snapshots) for each in checkers):
+    elif any(isinstance(checker, Snapshots) for checker in checkers):
         notes = (op.ext for op in history.ops(OK_CODE) if op.ext and "written" in op.ext)
         if "writer" not in next(notes, {"writer": ""}):
             lacks = "which versions transactions read and when"

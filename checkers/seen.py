@@ -44,7 +44,7 @@ class SeenTxn(msgspec.Struct, gc=False):
         return zip(each, each, strict=True)
 
     @staticmethod
-    def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda each: each) -> SeenTxn:
+    def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda value: value) -> SeenTxn:
         """Build a transaction from ``notes``: the timestamps, reads and written keys that its client recorded.
 
         ``position`` is that of its completion. ``shared`` returns one object for all equal keys and writers.
@@ -54,7 +54,7 @@ class SeenTxn(msgspec.Struct, gc=False):
             shared(notes.get("writer")),
             read_timestamp(notes),
             notes.get("commit_ts"),
-            tuple([shared(each) for key, writer in notes.get("reads", ()) for each in (key, writer)]),
+            tuple([shared(field) for key, writer in notes.get("reads", ()) for field in (key, writer)]),
             notes.get("scanned", False),
             tuple(dict.fromkeys(map(shared, notes.get("written", ())))),  # older versions named a key for each write
             tuple(map(shared, notes.get("deleted", ()))),
@@ -95,7 +95,7 @@ def is_record(value: Any) -> bool:
 def records_of(op: Op, access: str) -> list[SeenAccount]:
     """Return the account states that an operation read or wrote, as ``access`` says; skip malformed ones."""
     found = op.value.get(access) if isinstance(op.value, dict) else None
-    return [SeenAccount(*each) for each in found if is_record(each)] if isinstance(found, list) else []
+    return [SeenAccount(*record) for record in found if is_record(record)] if isinstance(found, list) else []
 
 
 def accounts_read(value: Mapping[str, Any]) -> list[tuple[int, int]]:

@@ -159,7 +159,7 @@ class Append(InEpochs):
 
         def reads() -> Generator:
             attempts = enumerate(repeat(f, value) for f, value in self.final_operations())
-            return sequence(*[until_ok(stagger(each, RETRY_NS, f"final {number}")) for number, each in attempts])
+            return sequence(*[until_ok(stagger(attempt, RETRY_NS, f"final {number}")) for number, attempt in attempts])
 
         return time_limit(deferred(reads), FINAL_NS)
 
@@ -206,7 +206,7 @@ class Varied(Wrapper):
         super().__init__(inner)
         self._workload = workload
         length = workload.options["length"]
-        self._stretches = cycle([each for each in STRETCHES if length > 1 or not each.skews])
+        self._stretches = cycle([stretch for stretch in STRETCHES if length > 1 or not stretch.skews])
         self._stretch = STRETCHES[0]
         self._end = 0
         self._draw: Stream | None = None

@@ -185,7 +185,7 @@ class Bank(InEpochs):
 
         It closes no account, and it opens an account as if for the first time.
         """
-        value = {name: each for name, each in value.items() if name != "closes"}
+        value = {name: field for name, field in value.items() if name != "closes"}
         return {**value, "last": initial_record(value["to"], 0).row()} if "last" in value else value
 
     def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:

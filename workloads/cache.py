@@ -113,7 +113,7 @@ def _wrong_stocks(
     operation name, type and item.
     """
     for item, (sold, delivered) in enumerate(read.value):
-        count = sum(each == item for each, _ in sales)
+        count = sum(sold == item for sold, _ in sales)
         most_sales, most_deliveries = (entries[f, INVOKE, item] - entries[f, FAIL, item] for f in ("sell", "deliver"))
         low, high = (DELIVERED * (1 + deliveries) for deliveries in (entries["deliver", OK, item], most_deliveries))
         stock = f"but the stock says {sold} of {delivered}"

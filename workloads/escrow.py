@@ -204,7 +204,9 @@ def _wrong_sums(read: int, accounts: list[list[int]], payments: list[dict[str, A
     if total != BALANCE * len(accounts):
         yield "wrong-total", [read], f"the accounts have {total} together, not {BALANCE * len(accounts)}"
     for account, (_, frozen) in enumerate(accounts):
-        open_ = sum(each["amount"] for each in payments if each["from"] == account and each["state"] == FROZEN)
+        open_ = sum(
+            payment["amount"] for payment in payments if payment["from"] == account and payment["state"] == FROZEN
+        )
         if frozen != open_:
             text = f"account {account} has {frozen} frozen, its open payments need {open_}"
             yield "wrong-frozen", [read], text, naming(account)

@@ -98,7 +98,9 @@ class Payments(TxnWorkload):
     async def reopen(self, store: Store) -> None:
         """Write the initial balances of the odd accounts that the recovery has lost."""
         records = [initial_record(account, BALANCE) for account in range(1, len(self._layout.keys), 2)]
-        await write_initial(store, {self._layout.keys[each.account]: self._codec.encode(each) for each in records})
+        await write_initial(
+            store, {self._layout.keys[record.account]: self._codec.encode(record) for record in records}
+        )
 
     def reopen_books(self) -> None:
         """Go on with the odd accounts, after a client process has called ``reopen``."""
@@ -163,7 +165,7 @@ class Payments(TxnWorkload):
 
     def independent(self, f: str, value: dict[str, Any]) -> dict[str, Any]:  # noqa: ARG002
         """Return an operation's value without the timestamp of an audit, which means nothing in another run."""
-        return {name: each for name, each in value.items() if name != "ts"}
+        return {name: field for name, field in value.items() if name != "ts"}
 
     def final_generator(self) -> AuditPages:
         """Return the pages of the audit."""
@@ -199,7 +201,9 @@ class Rounds:
     """
 
     def __init__(self, accounts: int, regions: int) -> None:
-        self.regions = [range(accounts * each // regions, accounts * (each + 1) // regions) for each in range(regions)]
+        self.regions = [
+            range(accounts * number // regions, accounts * (number + 1) // regions) for number in range(regions)
+        ]
 
     def half(self, parity: int) -> Rounds:
         """Return the rounds of only the even accounts (0), or the odd ones (1)."""
@@ -228,7 +232,7 @@ class Rounds:
 
     def opposite(self, account: int) -> int:
         """Return the account of the same region whose turn is farthest from that of ``account``."""
-        accounts = next(each for each in self.regions if account in each)
+        accounts = next(region for region in self.regions if account in region)
         return accounts[(accounts.index(account) + len(accounts) // 2) % len(accounts)]
 
 

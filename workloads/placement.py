@@ -109,7 +109,7 @@ def find_misplaced(history: History) -> Iterator[Finding]:
             first = regions if is_spread(regions) else []
             continue
         for region in regions:
-            before = first[max(0, bisect_right(first, region.start, key=lambda each: each.start) - 1)]
+            before = first[max(0, bisect_right(first, region.start, key=lambda region: region.start) - 1)]
             state = (region.region, region.epoch)
             if not is_spread([region]) and region.epoch > before.epoch and state not in reported:
                 reported.add(state)

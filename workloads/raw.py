@@ -139,8 +139,8 @@ class Raw(TxnWorkload):
         name = self._keyspace.bytes_of
         if f == "scan":
             return [(name(value[0][0]), None), (name(value[-1][0]) + b"\0", None)]
-        pairs = [(value[0][0], each) for each in value[0][1]] if f == "cas" else value
-        return [(name(key), None if each is None else encode(each, self.name)) for key, each in pairs]
+        pairs = [(value[0][0], item) for item in value[0][1]] if f == "cas" else value
+        return [(name(key), None if value is None else encode(value, self.name)) for key, value in pairs]
 
     def _decoded(self, pairs: Sequence[RawPair]) -> list[list[Any]]:
         return [[self._keyspace.key_of(key), None if data is None else decode(data)[0]] for key, data in pairs]

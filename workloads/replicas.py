@@ -109,7 +109,7 @@ class Replicas(SingleKeys):
         return observed(phases(complete, deferred(self._compare_all)), self.observe)
 
     def _compare_all(self) -> Generator:
-        return phases(*(part for each in range(self._replicas) for part in self._compare(each)))
+        return phases(*(part for replica in range(self._replicas) for part in self._compare(replica)))
 
     def _compare(self, replica: int) -> tuple[Generator, Generator]:
         lead = on_nemesis(limit(repeat(LEAD_FROM, {"replica": replica}), 1))
@@ -148,7 +148,7 @@ def find_wrong_data(history: History) -> Iterator[Finding]:
         wrong = [key for key in sorted(data | last) if data.get(key) not in (last.get(key), *unknown.get(key, ()))]
         if wrong:
             key = wrong[0]
-            found, left = (each.get(key) or "nothing" for each in (data, last))
+            found, left = (values.get(key) or "nothing" for values in (data, last))
             text = f"{len(wrong)} keys are wrong: at timestamp {ts}, key {key} has {found} on a replica"
             yield (
                 "wrong-replica",
@@ -171,10 +171,10 @@ def _left_by(changes: Iterable[Op], ts: int) -> tuple[dict[int, Any], dict[int, 
         if op.type == OK and (commit_ts := (op.ext or {}).get("commit_ts")):
             dated.append((commit_ts, values))
         elif op.type != FAIL:
-            for key, each in values.items():
-                unknown.setdefault(key, []).append(each)
+            for key, content in values.items():
+                unknown.setdefault(key, []).append(content)
     dated.sort(key=lambda change: change[0])
-    return {key: each for commit_ts, values in dated if commit_ts <= ts for key, each in values.items()}, unknown
+    return {key: value for commit_ts, values in dated if commit_ts <= ts for key, value in values.items()}, unknown
 
 
 def find_differing_replicas(history: History) -> Iterator[Finding]:
@@ -210,7 +210,7 @@ def find_differing_replicas(history: History) -> Iterator[Finding]:
 def _replicas_to_read(nemesis_ops: Iterable[Op]) -> int:
     """Return the number of replicas that PD named while the nemesis waited for them, but at least three."""
     measured = (op.value.get("evidence", {}).get("measured", {}) for op in nemesis_ops if op.f == AWAIT_REPLICAS)
-    return max([USUAL_REPLICAS, *(each.get("replicas", 0) for each in measured)])
+    return max([USUAL_REPLICAS, *(entry.get("replicas", 0) for entry in measured)])
 
 
 def _stores_per_key(comparisons: Iterable[Op]) -> list[int]:
@@ -220,4 +220,4 @@ def _stores_per_key(comparisons: Iterable[Op]) -> list[int]:
         for store, keys in op.value.get("stores", {}).items():
             for key in keys:
                 stores.setdefault(key, set()).add(store)
-    return [len(each) for each in stores.values()]
+    return [len(copies) for copies in stores.values()]

@@ -52,7 +52,7 @@ class Table(Bank):
         WorkloadOption("total", 30_000, "the money in all accounts together", minimum=1),
         WorkloadOption("max_transfer", 20, "the largest amount moved at once", minimum=1),
         read_share(60),
-        *(each for each in Bank.OPTIONS if each.name in ("scans", "lock_runs")),
+        *(option for option in Bank.OPTIONS if option.name in ("scans", "lock_runs")),
         WorkloadOption(LOOKUPS, "on", "whether stores also look up the rows of an index", ("on", "off")),
         WorkloadOption(MIN_LOOKUPS, 0, "with fewer lookups, the run is unknown; 1 if you write lookups=on"),
         WorkloadOption(ENGINE_MB, 0, "switches the in-memory engine on, with this capacity in MB"),
@@ -72,7 +72,10 @@ class Table(Bank):
         """Return some keys of the index and of the rows, at which faults aim."""
         rows = self._rows.keys
         some = range(0, len(rows), len(rows) // TARGETS)
-        return [*(index_key(self._usual_balance, account) for account in some[::4]), *(rows[each] for each in some[1:])]
+        return [
+            *(index_key(self._usual_balance, account) for account in some[::4]),
+            *(rows[account] for account in some[1:]),
+        ]
 
     def split_keys(self) -> Sequence[bytes]:
         """Return the keys of five regions. The second has most of the index and the first rows.
@@ -88,8 +91,10 @@ class Table(Bank):
     async def setup(self, store: Store) -> None:
         """Write the rows and the index, and return once a read shows them all."""
         records = [initial_record(account, balance) for account, balance in enumerate(self.set_up())]
-        rows = {self._rows.keys[each.account]: self._codec.encode(each) for each in records}
-        await write_initial(store, rows | {index_key(each.balance, each.account): INDEX_VALUE for each in records})
+        rows = {self._rows.keys[record.account]: self._codec.encode(record) for record in records}
+        await write_initial(
+            store, rows | {index_key(record.balance, record.account): INDEX_VALUE for record in records}
+        )
 
     def client(self, store: Store) -> TableClient:
         """Make the client of one process."""
@@ -115,7 +120,7 @@ class Table(Bank):
             return super()._accounts_to_draw(draw)
         turn = self._drawn // _MOVES_AFTER
         first = turn * _STRIDE if turn % 2 else 0  # the first rows often, for one-phase commits
-        return [each % self._ordinary for each in range(first, first + min(_HOT, self._ordinary))]
+        return [number % self._ordinary for number in range(first, first + min(_HOT, self._ordinary))]
 
     def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
         """Return the operation with its drawn mode, and with a query that TiDB sends in that mode."""

@@ -54,7 +54,7 @@ class TotalBalance:
             """
 
             def explain_completion(position: int) -> Explained:
-                values = [history.op(int(each)).value for each in (history.pair[position], position)]
+                values = [history.op(int(at)).value for at in (history.pair[position], position)]
                 return [position], f"{explain(*values)} (index {history.number(position)})."
 
             evidence.add_all(name, at, explain_completion)
@@ -162,7 +162,7 @@ class _BalanceReads:
         """Return for each read how much the partially applied commits that it saw change the total."""
         account, version = self._rows["account"], self._rows["version"]
         changes: dict[int, list[tuple[int, int]]] = {}
-        for row in (row for each in half for row in each.present):
+        for row in (row for partial in half for row in partial.present):
             changes.setdefault(int(account[row]), []).append((int(version[row]), self.change(row)))
         total = np.zeros(len(account), np.int64)
         for changed, entries in changes.items():
@@ -182,7 +182,7 @@ class _BalanceReads:
         change = np.zeros(len(self.at), np.int64)
         undecided = np.zeros(len(self.at), bool)
         possible: list[tuple[int, Mask]] = []
-        for row in (row for each in half for row in each.present if self._rows["account"][row] in temporary):
+        for row in (row for partial in half for row in partial.present if self._rows["account"][row] in temporary):
             closed = self.sum_up((self._rows["account"] == self._rows["account"][row]).astype(np.int64)) == 0
             before, after = self._order(row)
             change += np.where(closed & after, self.change(row), 0)
@@ -191,7 +191,7 @@ class _BalanceReads:
         for read in np.flatnonzero(undecided & (self.sum != expected + change)).tolist():
             sums = {0}
             for amount, concerned in possible:
-                sums |= {each + amount for each in sums if concerned[read]}
+                sums |= {subtotal + amount for subtotal in sums if concerned[read]}
             missing = int(self.sum[read] - expected[read] - change[read])
             change[read] += missing if missing in sums else 0
         return change
@@ -260,7 +260,7 @@ def _wrong_refusals(history: HistoryLike) -> Longs:
 
 def _listed(accounts: Iterable[int]) -> str:
     some = sorted(accounts)[:SHOWN_OF_EACH]
-    return f"account{'s' if len(some) > 1 else ''} {', '.join(str(mention_key(each)) for each in some)}"
+    return f"account{'s' if len(some) > 1 else ''} {', '.join(str(mention_key(key)) for key in some)}"
 
 
 def _explain_negative(_: Any, done: Any) -> str:

@@ -128,7 +128,10 @@ class BankNarrator(GraphNarrator):
             what = f"{what}: {self.describe(writer)}. Its error was {error}, so no transaction may read what it wrote."
             return [reader, writer], what
         versions = np.flatnonzero(facts.versions.writer == writer).tolist()
-        wrote = ", ".join(f"{self.version(each)}, on top of {self._before(each)}" for each in versions) or "nothing"
+        wrote = (
+            ", ".join(f"{self.version(version)}, on top of {self._before(version)}" for version in versions)
+            or "nothing"
+        )
         what += f", on top of operation {int(rows['previous'][row])}'s"
         return [reader, writer], f"{what}. But {self.describe(writer)} wrote {wrote}."
 

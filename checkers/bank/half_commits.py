@@ -61,7 +61,7 @@ def drop_guards(graph: Dependencies, half: list[HalfCommit]) -> Dependencies:
     if not half:
         return graph
     rw = graph[RW]
-    keep = ~np.isin(rw.source, [each.txn for each in half])
+    keep = ~np.isin(rw.source, [partial.txn for partial in half])
     return {**graph, RW: Edges(rw.source[keep], rw.target[keep])}
 
 

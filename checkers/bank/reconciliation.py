@@ -153,7 +153,7 @@ class Reconciliation:
         """Say what a read found, and what the other reads and the transfers allow."""
         books = self._books
         read, others, account = conflict
-        ops = [int(books.reads.invoked[each]) for each in (read, *others)]
+        ops = [int(books.reads.invoked[number]) for number in (read, *others)]
         other = others[0]
         if account is None:
             after = ", ".join(map(books.describe_read, others))

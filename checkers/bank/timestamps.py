@@ -76,7 +76,7 @@ def contradictions(history: HistoryLike, facts: BankFacts) -> dict[str, list[Any
         **_misordered_commits(facts, times),
         **_misreads(facts, times, np.where(flags & READ_LATER, _UNKNOWN, ts)),
     }
-    return {name: each for name, each in found.items() if each}
+    return {name: cases for name, cases in found.items() if cases}
 
 
 class _CommitTimes(NamedTuple):

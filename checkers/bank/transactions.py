@@ -229,12 +229,12 @@ def _unrecorded(history: HistoryLike, doubtful: Mask, installed: Installed, read
     writer, previous = named.writer, named.previous
     seen = reads[doubtful[writer[reads]]]
     for entry in zip(
-        *(each[seen].tolist() for each in (writer, account, version, previous)), seen.tolist(), strict=True
+        *(column[seen].tolist() for column in (writer, account, version, previous)), seen.tolist(), strict=True
     ):
         add(*entry)
     for rows in (reads, installed.row):
         seen = rows[doubtful[previous[rows]]]
-        for txn, of, number in zip(*(each[seen].tolist() for each in (previous, account, version)), strict=True):
+        for txn, of, number in zip(*(column[seen].tolist() for column in (previous, account, version)), strict=True):
             add(txn, of, number - 1, EMPTY, NONE)
     table = np.array(found, np.int64).reshape(-1, 5)
     return Installed(table[:, 0].astype(np.int32), table[:, 1], table[:, 2], table[:, 3].astype(np.int32), table[:, 4])

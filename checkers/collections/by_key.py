@@ -88,7 +88,7 @@ class ByKey:
         """Run the inner checker on each key, and merge the verdicts. The history needs ``KeyEncoder``'s columns."""
         if (history.fields[KEY] == NIL).all():
             return self._inner.check(history, context)
-        verdicts = [each.named(self._inner.check(each, context)) for each in _parts(history)]
+        verdicts = [part.named(self._inner.check(part, context)) for part in _parts(history)]
         merged = Verdict(self.name, worst(verdict.valid for verdict in verdicts))
         merged.counts = dict(sum((Counter(verdict.counts) for verdict in verdicts), Counter()))
         for name in merged.counts:
@@ -163,11 +163,11 @@ class _OneKey:
         key = f"key {shorten(own)}"
         anomalies = [
             replace(
-                each,
-                ops=self._places[each.ops].tolist(),
-                explanation=each.explanation.replace(f"{each.name}: ", f"{each.name}: on {key}, ", 1),
-                facts=(naming(own) | each.about) or UNSET,
+                anomaly,
+                ops=self._places[anomaly.ops].tolist(),
+                explanation=anomaly.explanation.replace(f"{anomaly.name}: ", f"{anomaly.name}: on {key}, ", 1),
+                facts=(naming(own) | anomaly.about) or UNSET,
             )
-            for each in verdict.anomalies
+            for anomaly in verdict.anomalies
         ]
         return replace(verdict, anomalies=anomalies, note=verdict.note and f"{key}: {verdict.note}")

@@ -55,7 +55,7 @@ class _ElementEncoder:
         elements = [] if op.value is None and self.nil_is_empty else op.value
         if not isinstance(elements, list):
             raise ValueError(f"{op.value!r:.80} is not a list of elements")  # noqa: TRY004 (see Raises)
-        return (NIL,), [self._element(each) for each in elements]
+        return (NIL,), [self._element(element) for element in elements]
 
     def _element(self, value: Any) -> int:
         if value is None:

@@ -275,7 +275,7 @@ class _Disorders:
         sizes = np.bincount(found.read)
         others = found.read[~np.isin(found.element, own) & (sizes[found.read] <= len(own))]
         other = int(others[0])
-        indices = [int(self._reads.invoked[each]) for each in (read, other)]
+        indices = [int(self._reads.invoked[number]) for number in (read, other)]
         one, two = (describe(self._history, index) for index in indices)
         text = f"{one} found {self._missing(read, other)} and not {self._missing(other, read)}, {two} the reverse"
         return sorted(indices), f"{text}: no order of the two adds explains both."

@@ -90,9 +90,11 @@ def attempt_of(invocation: Op, failure: Op | None, start: int, end: int, workloa
 
 def columns_of(attempts: Sequence[Attempt]) -> Attempts:
     """Return the columns of these rows, in their order."""
-    width = max((len(each.accounts) for each in attempts), default=1)
-    accounts = np.array([(list(each.accounts) * width)[:width] for each in attempts], np.int64).reshape(-1, width)
-    numbers = np.array([(*each[:6], each.id, each.amount) for each in attempts], np.int64).reshape(-1, 8).T.copy()
+    width = max((len(attempt.accounts) for attempt in attempts), default=1)
+    accounts = np.array([(list(attempt.accounts) * width)[:width] for attempt in attempts], np.int64).reshape(-1, width)
+    numbers = (
+        np.array([(*attempt[:6], attempt.id, attempt.amount) for attempt in attempts], np.int64).reshape(-1, 8).T.copy()
+    )
     (due, start, end), (is_ok, is_in_doubt, is_unserved) = numbers[:3], numbers[3:6].astype(bool)
     return Attempts(due, start, end, is_ok, is_in_doubt, is_unserved, accounts, numbers[6], numbers[7])
 

@@ -114,7 +114,7 @@ class _Drill:
                 writes[name] = self._meter.writes_down(self._times(name))
             except NoFigures as reason:
                 rows[name] = Row(name, "unknown", str(reason))
-        times = [row_times(each, record.ended.get(name), writes.get(name)) for name, each in record.started.items()]
+        times = [row_times(start, record.ended.get(name), writes.get(name)) for name, start in record.started.items()]
         for name, period in zip(record.started, periods_of(times), strict=True):
             if name in writes:
                 own = (0, NEVER) if name in DISASTERS else period

@@ -95,8 +95,8 @@ def decide_visibility(
             if not decided[model]:
                 broken.append(Broken(model, _NAMES[model], order, causal, scope, constraints))
             decided = closed(decided)
-    weakest = weakest_broken({each.model: False for each in broken})
-    return decided, [each for each in broken if each.model in weakest]
+    weakest = weakest_broken({breach.model: False for breach in broken})
+    return decided, [breach for breach in broken if breach.model in weakest]
 
 
 def _members(case: GraphInput, groups: Sequence[Longs]) -> Longs | None:
@@ -139,7 +139,7 @@ class MissedWrite:
         edges = [self._seen(a, b) for a, b in pairwise(seen_through)]
         edges.append(narrator.edge(reader, self._member(writer), RW, why))
         older = [self._came_before(a, b) for a, b in pairwise(before) if a != scope.n - 1]
-        txns = [self._member(each) for each in dict.fromkeys([*seen_through, *before]) if each < scope.n - 1]
+        txns = [self._member(node) for node in dict.fromkeys([*seen_through, *before]) if node < scope.n - 1]
         who = narrator.describe_all(txns)
         what = _MISSED_CAUSE if len(edges) > _FEWEST else _WHAT[edges[0].label]
         text = [f"a transaction {what}, among {len(txns)} transactions: {who}.", *(edge.why for edge in edges)]
@@ -166,7 +166,7 @@ class MissedWrite:
                 break
             is_end = np.zeros(size, bool)
             is_end[missed.writer[at]] = True
-            path = [each for each in graph.shortest_path(int(instead[at]), is_end) if each < scope.n]
+            path = [node for node in graph.shortest_path(int(instead[at]), is_end) if node < scope.n]
             if path and (not best[1] or len(path) < len(best[1])):
                 best = at, path
         return best

@@ -187,7 +187,7 @@ def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Long
     clock = list(table)
     flat = table.reshape(-1)
     maximum = np.maximum
-    steps = list(zip(*(_by_block(each, blocks) for each in (marked, target, asked)), strict=True))
+    steps = list(zip(*(_by_block(column, blocks) for column in (marked, target, asked)), strict=True))
     for low in range(0, lines, width):
         for block, (all_own, edges, ready) in enumerate(steps):
             table[row[block * BLOCK : (block + 1) * BLOCK]] = 0
@@ -195,7 +195,7 @@ def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Long
             maximum.at(flat, row[marked[own]] * width + marks.line[own] - low, marks.turn[own].astype(table.dtype))
             for before, after in zip(row[source[edges]].tolist(), row[target[edges]].tolist(), strict=True):
                 maximum(clock[before], clock[after], out=clock[after])
-            offsets = (row[each[ready]] * width - low for each in (one, other))
+            offsets = (row[column[ready]] * width - low for column in (one, other))
             yield ClockBatch(ready, range(low, min(low + width, lines)), flat, *offsets)
 
 

@@ -104,7 +104,7 @@ def _detect_cycles(
     The verdicts are keyed by (isolation level, order), where the order is none, process or real time.
     """
     intervals, process = case.intervals, case.process
-    edges = sum(len(each.source) for each in isolated.values())
+    edges = sum(len(edges.source) for edges in isolated.values())
     is_usual = not case.is_trial and len(process) <= USUAL_TRANSACTIONS and edges <= USUAL_DEPENDENCIES
     if is_usual:
         groups = groups_at(ordered(isolated, intervals, process, REALTIME, by_networkx=True), HIGHEST)
@@ -197,8 +197,8 @@ def judge_graph(
         anomalies.append(explain_refutation(refutation, narrator))
         counts[anomalies[-1].name] += 1
     models, broken = _decide_visible(case, decision, _models(decision.models, anomalies), context)
-    for each in broken:
-        found.add(each.name, MissedWrite(each, narrator).explained)
+    for breach in broken:
+        found.add(breach.name, MissedWrite(breach, narrator).explained)
     sort_anomalies(anomalies, context.asked)
     return Verdict(
         name,
@@ -237,9 +237,11 @@ def _decide_visible(
 def _weakest(refuted: Sequence[Refutation]) -> list[Refutation]:
     """Return the refutations of the weakest models; these also refute all stronger ones."""
     return [
-        each
-        for each in refuted
-        if not any(other is not each and other.level <= each.level and other.order <= each.order for other in refuted)
+        model
+        for model in refuted
+        if not any(
+            other is not model and other.level <= model.level and other.order <= model.order for other in refuted
+        )
     ]
 
 

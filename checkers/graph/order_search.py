@@ -486,9 +486,9 @@ class _Sets:
     def add(self, members: set[int]) -> None:
         """Add a set, and merge it with those that it overlaps."""
         met = {id(owner): owner for owner in map(self._owner.get, members) if owner is not None}
-        for each in met.values():
-            members |= each
-            self._fresh.pop(id(each), None)
+        for group in met.values():
+            members |= group
+            self._fresh.pop(id(group), None)
         self._owner.update(dict.fromkeys(members, members))
         self._fresh[id(members)] = members
 

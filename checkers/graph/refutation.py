@@ -114,7 +114,7 @@ def _suppose(
             argument = _argue([*edges, *edges_if], others, level, supposed)
             if argument:
                 found.append((ProofStep(*pair, [], argument), alternative, edges_else))
-    return min(found, key=lambda each: each[0].otherwise.length if each[0].otherwise else 0, default=None)
+    return min(found, key=lambda entry: entry[0].otherwise.length if entry[0].otherwise else 0, default=None)
 
 
 def _closed(edges: Sequence[Dependency], more: Sequence[Dependency], level: int) -> list[Dependency]:

@@ -123,11 +123,11 @@ def _kept(history: History, writers: Mapping[int, TracedTxn], temporary: set[int
     wanted = np.array([number for number in writers if not number >> _ID_BITS], np.int64)
     kept: dict[Key, Kept] = {}
     for account, ids in last.items():
-        starts = _places(versions, np.array([account << _ID_BITS | each for each in ids if each], np.int64))
+        starts = _places(versions, np.array([account << _ID_BITS | version for version in ids if version], np.int64))
         held = versions[_walk(parents, starts.tolist())] & (1 << _ID_BITS) - 1
         earlier = before[_places(versions, account << _ID_BITS | held)] & (1 << _ID_BITS) - 1
         is_complete = (starts >= 0).all() and np.isin(earlier[earlier > 0], held).all()
-        found = {NOTHING, *(writers[each] for each in wanted[np.isin(wanted, held)].tolist())}
+        found = {NOTHING, *(writers[version] for version in wanted[np.isin(wanted, held)].tolist())}
         kept[account] = Kept(
             found, [NOTHING] if is_complete else [TracedTxn(), TracedTxn()], certain=account not in closed
         )

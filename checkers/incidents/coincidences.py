@@ -49,7 +49,7 @@ def coincidences(faults: Sequence[InjectedFault], begin: int, end: int, nodes: S
 def disasters_behind(anomaly: Anomaly, faults: Sequence[InjectedFault]) -> list[InjectedFault]:
     """Return the disasters that belong to an anomaly at any time: a loss strikes after its transfers have ended."""
     is_of_recovery = anomaly.name in FORBIDDEN_LOSSES or anomaly.name in _OF_RECOVERIES
-    return [each for each in faults if each.kind == DISASTER and each.error is None and is_of_recovery]
+    return [fault for fault in faults if fault.kind == DISASTER and fault.error is None and is_of_recovery]
 
 
 def fault_sentence(fault: InjectedFault) -> str:

@@ -147,7 +147,7 @@ class _Diagnosis:
 
     def _excused(self) -> list[Anomaly]:
         others = [verdict for verdict in self._results.verdicts if verdict.valid is not False]
-        return [*self._results.accepted(), *(each for verdict in others for each in verdict.anomalies)]
+        return [*self._results.accepted(), *(anomaly for verdict in others for anomaly in verdict.anomalies)]
 
     def _proof(self, group: SymptomGroup) -> list[int]:
         """Return the indices of the reported anomalies that involve an operation of ``group``, except write skew."""
@@ -219,7 +219,7 @@ class _Diagnosis:
             own = [self._anomalies[at] for at in proof]
             sentence, *details = general_sentences(own, self._results)
             begin, end = (own[0].start_ns, own[0].end_ns) if has_times(self._history.time) else (None, None)
-            until = max([end or 0, *(each.start_ns for each in disasters_behind(own[0], self._faults))])
+            until = max([end or 0, *(disaster.start_ns for disaster in disasters_behind(own[0], self._faults))])
             yield Incident(
                 kind_of(name, self._kind),
                 sentence,

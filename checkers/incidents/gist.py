@@ -52,8 +52,8 @@ def gist_sentence(anomaly: Anomaly) -> str:
 
 def further_crashes(first: Anomaly, anomalies: Sequence[Anomaly]) -> str:
     """Return a clause on the crashes besides the first anomaly: ``; kv1 crashed at 44.8 s``. Empty without any."""
-    others = [each for each in anomalies if each.name in CRASHES and each.about.node and each != first]
-    nodes = list(dict.fromkeys(printable(each.about.node, 40) for each in others))
+    others = [anomaly for anomaly in anomalies if anomaly.name in CRASHES and anomaly.about.node and anomaly != first]
+    nodes = list(dict.fromkeys(printable(crash.about.node, 40) for crash in others))
     if len(others) == 1:
         return f"; {nodes[0]} crashed {_when(others[0]) or 'too'}"
     if not others:

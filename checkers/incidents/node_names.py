@@ -39,7 +39,7 @@ def _lost(survivors: Mapping[str, Any], struck: Sequence[str]) -> list[tuple[str
     left = [(named, str(address)) for name, address in survivors.items() if (named := _OURS.fullmatch(name))]
     pairs = []
     for lost in filter(None, (_OURS.fullmatch(name) for name in struck if name not in survivors)):
-        for other, address in (each for each in left if each[0][1] == lost[1]):
+        for other, address in (entry for entry in left if entry[0][1] == lost[1]):
             host, _, port = address.rpartition(":")
             with contextlib.suppress(ValueError):
                 pairs.append((lost[0], f"{IPv4Address(host) + (int(lost[2]) - int(other[2]))}:{port}"))

@@ -42,7 +42,7 @@ def scan_incidents(
         yield Incident(
             _KINDS[name],
             sentence,
-            [each for each in (f"This concerns {_name_keys(keys)}.", detail) if each],
+            [sentence for sentence in (f"This concerns {_name_keys(keys)}.", detail) if sentence],
             coincidences(faults, begin, end),
             begin,
             end,

@@ -70,7 +70,11 @@ class IncidentNarrator:
         if group.led_to:
             lost, *more = self._lost(group.led_to)
             found = [f"{found[0]}; {lost}", *found[1:], *more]
-        return [f"{upper_first(each) if each.startswith('at least') else each}." for each in found if each]
+        return [
+            f"{upper_first(sentence) if sentence.startswith('at least') else sentence}."
+            for sentence in found
+            if sentence
+        ]
 
     def _lost(self, cases: Sequence[SymptomCase]) -> list[str]:
         whole = sum(map(is_whole, cases))
@@ -88,7 +92,7 @@ class IncidentNarrator:
     def _is_partial(self, case: SymptomCase) -> bool:
         """Whether the final reads certainly hold another write of the transaction."""
         kept = [self._versions.kept.get(key) for key in case.txn.writes]
-        return any(each and each.certain and case.txn in each.writers for each in kept)
+        return any(version and version.certain and case.txn in version.writers for version in kept)
 
     def _forks(self, cases: Sequence[SymptomCase]) -> list[str]:
         main = f"{self._count(cases, 'acknowledged')}{self._when(cases)} replaced a version"

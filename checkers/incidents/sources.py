@@ -125,7 +125,7 @@ def _add_lists(history: History, made: Sequence[tuple[TracedTxn, Op]]) -> None:
             continue
         for f, key, value in own:
             if f == "r" and key not in ambiguous and key not in txn.lists:
-                line = [writer for each in value or () if (writer := writers[key, repr(each)]) is not txn]
+                line = [writer for element in value or () if (writer := writers[key, repr(element)]) is not txn]
                 txn.lists[key] = line
                 txn.reads[key] = line[-1] if line else NOTHING
                 if key in txn.writes and txn.writes[key] is None:

@@ -68,7 +68,7 @@ def find_groups(versions: TracedVersions, time: Longs) -> list[SymptomGroup]:
         *_grouped(STALE_READS, stale, time),
     ]
     for group in _grouped(LOST_WRITES, lost_writes(versions), time):
-        cause = next((each for each in groups if _explains(each, group, time)), None)
+        cause = next((earlier for earlier in groups if _explains(earlier, group, time)), None)
         group.kind = _kind_of_losses(versions, group.cases)
         if cause is not None:
             cause.led_to += group.cases
@@ -136,10 +136,10 @@ def _stale_reads(versions: TracedVersions) -> Iterator[SymptomCase]:
         case = SymptomCase(txn)
         if txn.outcome == OK:
             for key, version in txn.reads.items():
-                missed = [each for each in versions.successors(key, version) if txn.must_see(each)]
-                missed = [each for each in missed if each not in txn.lists.get(key, ())]
+                missed = [write for write in versions.successors(key, version) if txn.must_see(write)]
+                missed = [write for write in missed if write not in txn.lists.get(key, ())]
                 if key in versions.kept and not versions.kept[key].certain:
-                    missed = [each for each in missed if (key, each) in versions.readers]
+                    missed = [write for write in missed if (key, write) in versions.readers]
                 if missed and (key, txn) not in versions.lost and version.outcome != FAIL:
                     case.keys.append(key)
                     case.others.append(min(missed, key=lambda write: write.end))
@@ -154,7 +154,7 @@ def lost_writes(versions: TracedVersions) -> Iterable[SymptomCase]:
         case = found.setdefault(write, SymptomCase(write, lost=True, raced=True))
         parent = root.writes.get(key)  # in a part of a history, only the name of the root may be known
         kept = versions.kept[key].writers
-        rivals = [each for each in versions.children.get((key, parent), ()) if each in kept] if parent else []
+        rivals = [child for child in versions.children.get((key, parent), ()) if child in kept] if parent else []
         case.keys.append(key)
         case.others += rivals
         case.raced &= any(_overwrote(versions, key, rival, root) for rival in rivals)
@@ -180,7 +180,7 @@ def _forks(versions: TracedVersions) -> Iterable[SymptomCase]:
     for (key, _), children in versions.children.items():
         if versions.lost and key in versions.kept and not versions.kept[key].certain:
             continue  # the losses are counted with "at least"
-        rivals = [each for each in children if each.outcome == OK and (key, each) not in versions.lost]
+        rivals = [child for child in children if child.outcome == OK and (key, child) not in versions.lost]
         for txn in rivals[1:]:
             if _are_concurrent(rivals[0], txn):
                 case = found.setdefault(txn, SymptomCase(txn))
@@ -200,7 +200,7 @@ def _overwrote(versions: TracedVersions, key: Key, winner: TracedTxn, loser: Tra
     """
     readers = versions.readers.get((key, loser.writes[key] or NOTHING), ())
     # A pessimistic transaction read at some time between its two timestamps.
-    missed = any(each.must_see(loser) for each in readers if each.read_ts == each.start_ts)
+    missed = any(reader.must_see(loser) for reader in readers if reader.read_ts == reader.start_ts)
     if missed or not _are_concurrent(winner, loser):
         return False
     if (key, loser) in versions.readers or not (winner.commit_ts and loser.commit_ts):
@@ -216,13 +216,15 @@ def _misreads(versions: TracedVersions, losses: list[SymptomCase]) -> list[Sympt
     found: dict[TracedTxn, SymptomCase] = {}
     for key, root in dict.fromkeys((key, versions.lost[key, case.txn]) for case in losses for key in case.keys):
         parent = root.writes.get(key)
-        missed = [each for each in versions.readers.get((key, parent or NOTHING), ()) if each.must_see(root)]
+        missed = [reader for reader in versions.readers.get((key, parent or NOTHING), ()) if reader.must_see(root)]
         if parent is None or len(missed) != 1 or missed[0].outcome != OK or key not in missed[0].writes:
             return []
         if missed[0].read_ts != missed[0].start_ts:  # it is pessimistic, and may have read before the write
             return []
         branch = [case.txn for case in losses if versions.lost.get((key, case.txn)) is root]
-        if not any(each.end > missed[0].begin for write in branch for each in versions.readers.get((key, write), ())):
+        if not any(
+            reader.end > missed[0].begin for write in branch for reader in versions.readers.get((key, write), ())
+        ):
             return []
         case = found.setdefault(missed[0], SymptomCase(missed[0]))
         case.keys.append(key)

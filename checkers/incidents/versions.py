@@ -129,13 +129,13 @@ class TracedVersions:
                     break
             root = roots[write] = roots.get(root, root)
             branches_off = len(kept.oldest) == 1 and root.writes.get(key) in kept.writers
-            if branches_off or all(each.outcome == OK and each.end < write.begin for each in kept.oldest):
+            if branches_off or all(oldest.outcome == OK and oldest.end < write.begin for oldest in kept.oldest):
                 yield write, root
 
     def undecided(self) -> Iterator[TracedTxn]:
         """Yield acknowledged writes that replaced the same version, where no final read says which one remained."""
         for (key, _), children in self.children.items():
-            rivals = [each for each in children if each.outcome == OK and (key, each) not in self.lost]
+            rivals = [child for child in children if child.outcome == OK and (key, child) not in self.lost]
             if len(rivals) > 1:
                 yield from rivals
 
@@ -145,8 +145,13 @@ class TracedVersions:
             if key not in self._later:
                 self._later[key] = _LaterWrites([w for w in self.acknowledged[key] if (key, w) not in self.lost])
             children = self.children.get((key, version), [])
-            behind = [each for child in children if child.outcome != OK for each in self.children.get((key, child), [])]
-            direct = [each for each in (*children, *behind) if each.outcome == OK and (key, each) not in self.lost]
+            behind = [
+                grandchild
+                for child in children
+                if child.outcome != OK
+                for grandchild in self.children.get((key, child), [])
+            ]
+            direct = [write for write in (*children, *behind) if write.outcome == OK and (key, write) not in self.lost]
             self._next[key, version] = direct + self._later[key].after(version)
         return self._next[key, version]
 
@@ -186,4 +191,4 @@ def _kept_by(key: Key, reads: list[TracedTxn]) -> Kept:
     if all(key in read.lists for read in reads):
         return Kept({NOTHING, *(writer for read in reads for writer in read.lists[key])}, [NOTHING])
     lines = [list(ancestors(key, version)) for version in dict.fromkeys(read.reads[key] for read in reads)]
-    return Kept({each for line in lines for each in line}, list(dict.fromkeys(line[-1] for line in lines)))
+    return Kept({write for line in lines for write in line}, list(dict.fromkeys(line[-1] for line in lines)))

@@ -96,7 +96,7 @@ class Lab:
     ) -> Row:
         start, end = faults[0].start_ns, group.ended.time
         require_sound([replace(fault, healed=True) for fault in faults if fault.error is None])  # some may go on
-        payments, reads = (_due_in(each, start - CONTEXT_NS, end) for each in (self.payments, self.reads))
+        payments, reads = (_due_in(series, start - CONTEXT_NS, end) for series in (self.payments, self.reads))
         load = Load(_due_in(payments, rate.time + 1, end), rate.rate, end)
         meter = Meter(self.record, payments, reads, load, Money(payments, self.audit), baseline)
         effect = min((op.time for op in ops if op.f.startswith("start-") and op.time > start), default=start)
@@ -142,7 +142,7 @@ def measure_lab(
     if not groups:
         return Costs()
     payments, reads = (attempts_of(history, f, workload) for f in ("transfer", READ))
-    still_open = np.concatenate([each.due[each.is_in_doubt & (each.end == end)] for each in (payments, reads)])
+    still_open = np.concatenate([series.due[series.is_in_doubt & (series.end == end)] for series in (payments, reads)])
     until = int(still_open.min(initial=payments.due.max(initial=0) + 1))
     audit = audit_of(history)
     lab = Lab(Course(rates, groups), record, payments, reads, until, nemesis, title_of, audit)

@@ -47,5 +47,5 @@ class Course(NamedTuple):
 
     def _without_faults(self) -> list[tuple[int, int]]:
         """Return the times between the groups. None begins after a group from which the cluster has not recovered."""
-        ends = [each.ended.time if each.is_over and not each.ended.why_unsettled else NEVER for each in self.groups]
+        ends = [group.ended.time if group.is_over and not group.ended.why_unsettled else NEVER for group in self.groups]
         return list(zip([0, *ends], [*(group.start for group in self.groups), NEVER], strict=True))

@@ -91,7 +91,7 @@ class Causes:
 
     def _add(self, mistake: Mistake, victims: set[int]) -> None:
         history = self._history
-        has_failed = {int(history.type[history.pair[each]]) for each in victims} == {FAIL_CODE}
+        has_failed = {int(history.type[history.pair[victim]]) for victim in victims} == {FAIL_CODE}
         if not (mistake.harm == "undone" and has_failed):
             since_ns = int(history.time[min(victims)]) if victims else 0
             self._causes.append(_Cause(mistake, frozenset(victims), since_ns))
@@ -126,7 +126,7 @@ class Causes:
         """Return a mistake that made an operation fail after the last fault, if the anomaly is about operations."""
         slowing = self._slowing(anomaly, [invoked for invoked, _ in self._noted])
         later = (mistake for invoked, mistake in self._noted if invoked in slowing)
-        return next((each for each in later if each.name != UNWATCHED and each.harm == "none"), None)
+        return next((mistake for mistake in later if mistake.name != UNWATCHED and mistake.harm == "none"), None)
 
     def is_by_tap(self, anomaly: Anomaly) -> bool:
         """Return whether an anomaly is a slow recovery that a withdrawn accusation can have caused."""
@@ -184,11 +184,19 @@ def shift_blame(verdicts: Sequence[Verdict], causes: Causes, context: CheckConte
     the verdict on the tap says so.
     """
     damage: list[Anomaly] = []
-    judged = [_without_damage(each, causes, context, damage) if blames_cluster(each) else each for each in verdicts]
+    judged = [
+        _without_damage(verdict, causes, context, damage) if blames_cluster(verdict) else verdict
+        for verdict in verdicts
+    ]
     left = [(verdict.checker, anomaly) for verdict in filter(blames_cluster, judged) for anomaly in verdict.anomalies]
-    if left and all(causes.may_lack_note(*each) for each in left):
-        judged = [replace(each, assumed=[*each.assumed, _KILLED]) if each.checker == TAP else each for each in judged]
-    return [_with_damage(each, damage, context) if each.checker == CLIENT_LIBRARY else each for each in judged]
+    if left and all(causes.may_lack_note(*entry) for entry in left):
+        judged = [
+            replace(verdict, assumed=[*verdict.assumed, _KILLED]) if verdict.checker == TAP else verdict
+            for verdict in judged
+        ]
+    return [
+        _with_damage(verdict, damage, context) if verdict.checker == CLIENT_LIBRARY else verdict for verdict in judged
+    ]
 
 
 def _without_damage(verdict: Verdict, causes: Causes, context: CheckContext, damage: list[Anomaly]) -> Verdict:

@@ -90,7 +90,7 @@ class Misread(Result, frozen=True, tag="misread"):
     breaches: Annotated[list[AnyBreach], msgspec.Meta(min_length=1)]
 
     def is_wrong(self) -> bool:
-        return any(each.judge() for each in self.breaches)
+        return any(breach.judge() for breach in self.breaches)
 
 
 class Write(Facts, frozen=True, tag="write"):

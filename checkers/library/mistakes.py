@@ -52,7 +52,7 @@ def mistakes_in(history: History) -> list[NotedMistake]:
                 mistakes = msgspec.convert(op.ext[CLIENT_MISTAKES], list[Mistake])
             except msgspec.ValidationError as error:
                 raise history.malformed(op.index, f"{CLIENT_MISTAKES} is not a list of mistakes: {error}") from None
-            found += [NotedMistake(invoked, each) for each in mistakes]
+            found += [NotedMistake(invoked, mistake) for mistake in mistakes]
     return found
 
 
@@ -63,15 +63,15 @@ class LibraryMistakes:
 
     def __init__(self, library: str, noted: Sequence[NotedMistake]) -> None:
         self._library = library
-        self._noted = [each for each in noted if each.mistake.name not in (UNWATCHED, TAP_FAILURE)]
+        self._noted = [note for note in noted if note.mistake.name not in (UNWATCHED, TAP_FAILURE)]
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Group the mistakes. If there is one, ``--client-anomalies`` decides the verdict."""
         groups: dict[tuple[str, str, str], list[NotedMistake]] = {}
-        for each in sorted(self._noted, key=lambda each: each.mistake.harm == "none"):
-            mistake = each.mistake
+        for entry in sorted(self._noted, key=lambda entry: entry.mistake.harm == "none"):
+            mistake = entry.mistake
             cause = without_numbers(mistake.text) if mistake.name == DRIVER_FAILURE else ""
-            groups.setdefault((mistake.name, mistake.kind, cause), []).append(each)
+            groups.setdefault((mistake.name, mistake.kind, cause), []).append(entry)
 
         evidence = FoundAnomalies()
         for (name, _, _), group in groups.items():
@@ -90,7 +90,7 @@ class LibraryMistakes:
         mention(Facts(kind=mistake.kind, transactions=_transactions_of(mistake)) | Facts.of_message(mistake.text))
         text = f"{mistake.text} ({mistake.kind}, {self._library})."
         text += f" It was detected during the {op.f} by process {op.process} (index {invoked})."
-        if others := {each.invoked for each in group} - {invoked}:
+        if others := {note.invoked for note in group} - {invoked}:
             last = instant(int(history.time[max(others)]))
             text += f" This also happened in {count(len(others), 'other operation')}, last at {last}."
         return [invoked], text

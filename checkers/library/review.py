@@ -50,21 +50,21 @@ class Review:
         self.upheld: list[NotedMistake] = []
         self.withdrawn: list[NotedMistake] = []
         self._unreadable: list[str] = []
-        for each in noted:
-            mistake: Mistake | None = each.mistake
+        for note in noted:
+            mistake: Mistake | None = note.mistake
             try:
-                mistake = judge_again(each.mistake)
+                mistake = judge_again(note.mistake)
             except msgspec.ValidationError as error:
-                self._unreadable.append(printable(f"index {each.invoked}: {error}", _SHOWN))
+                self._unreadable.append(printable(f"index {note.invoked}: {error}", _SHOWN))
             if mistake is None:
-                self.withdrawn.append(each)
+                self.withdrawn.append(note)
             else:
-                self.upheld.append(NotedMistake(each.invoked, mistake))
+                self.upheld.append(NotedMistake(note.invoked, mistake))
 
     @property
     def spoiled(self) -> list[int]:
         """The invocations of the operations that lost their result to a withdrawn accusation."""
-        return [at for at, each in self.withdrawn if each.name == WRONG_RESULT or each.kind.startswith("raw-")]
+        return [at for at, mistake in self.withdrawn if mistake.name == WRONG_RESULT or mistake.kind.startswith("raw-")]
 
     def verdicts(self) -> list[Verdict]:
         """Return a verdict that says what was withdrawn, and is unknown for unreadable facts; none if all stand."""
@@ -77,6 +77,8 @@ class Review:
             what = count(len(self._unreadable), "accusation")
             verdict.note = f"the facts of {what} against the library cannot be read, first at {self._unreadable[0]}"
         else:
-            kinds = dict.fromkeys(f"{each.name} ({printable(each.kind, _SHOWN)})" for _, each in self.withdrawn)
+            kinds = dict.fromkeys(
+                f"{mistake.name} ({printable(mistake.kind, _SHOWN)})" for _, mistake in self.withdrawn
+            )
             verdict.note = f"withdrawn: {listed(list(kinds))}, first at index {self.withdrawn[0].invoked}"
         return [verdict]

@@ -137,7 +137,7 @@ class ReadLevel(RegisterConsistency):
         if verdict.valid is True:
             verdict.note = ""
         # Anomalies that the claim allows would hide the others.
-        verdict.anomalies = [each for each in verdict.anomalies if self._claim in rules_out(each.name)]
+        verdict.anomalies = [anomaly for anomaly in verdict.anomalies if self._claim in rules_out(anomaly.name)]
         verdict.counts = {name: count for name, count in verdict.counts.items() if self._claim in rules_out(name)}
         return verdict
 

@@ -181,7 +181,7 @@ class CausalNarrator(OperationNarrator):
             at = came[at]
             path.append(at)
         # Join steps within one process.
-        own = [int(place.process[each]) for each in path]
+        own = [int(place.process[node]) for node in path]
         turns = [at for at in range(len(path)) if at in (0, len(path) - 1) or not own[at - 1] == own[at] == own[at + 1]]
         steps = [
             self._step(path[a], path[b], "process" if own[a] == own[b] or place.previous[path[b]] == path[a] else WR)

@@ -129,7 +129,7 @@ def zones(ops: Operations, found: Sources, n: int) -> ZoneFindings:
     invoked = np.concatenate((ops.invoked[members], np.full(keys, -2)))
     completed = np.concatenate((ops.completed[members], np.full(keys, -1)))
     order = np.argsort(head * (int(part.max(initial=0)) + 1) + part)
-    number, head, part, invoked, completed = (each[order] for each in (number, head, part, invoked, completed))
+    number, head, part, invoked, completed = (column[order] for column in (number, head, part, invoked, completed))
 
     starts = np.flatnonzero(first_of_each(head))
     disorders = _disorders(number, head, part, invoked, completed)
@@ -414,7 +414,9 @@ class _BlockExplanations:
         first_done = -1 if head >= total else int(ops.completed[at_done])
         last_begun = int(ops.invoked[at_begun])
         parts = self._found.blocks.part[members]
-        values = list(dict.fromkeys(say.value(int(each)) for each in members[np.argsort(parts, kind="stable")][:200]))
+        values = list(
+            dict.fromkeys(say.value(int(member)) for member in members[np.argsort(parts, kind="stable")][:200])
+        )
         if head >= total:
             values.insert(0, say.expected(int(members[np.argmin(parts)])))
         shown = values if len(values) <= _VALUES_SHOWN else [*values[:2], "...", *values[-2:]]

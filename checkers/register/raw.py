@@ -79,10 +79,10 @@ class RepeatedWrites:
         denied = [at for at in unsure if FOUND in _notes(history, once.origin[once.ops.invoked[at]])]
         evidence.add_all(REPEATED_WRITE, denied, explain)
         judged = once.judge(context)
-        for each in judged.evidence.anomalies:
-            proof = each.explanation.partition(": ")[2]
+        for anomaly in judged.evidence.anomalies:
+            proof = anomaly.explanation.partition(": ")[2]
             text = f"only a write that {self._library} sent more than once explains this: {proof}"
-            evidence.add_stated(REPEATED_WRITE, each.ops, text, each.about)
+            evidence.add_stated(REPEATED_WRITE, anomaly.ops, text, anomaly.about)
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
         if not evidence.counts:
@@ -127,7 +127,9 @@ class _Registers:
         """
         judged = linearizability(self.history, self.ops, self._failed, context.deadline)
         found = judged.evidence.anomalies
-        found[:] = [replace(each, ops=list(dict.fromkeys(self.origin[at] for at in each.ops))) for each in found]
+        found[:] = [
+            replace(anomaly, ops=list(dict.fromkeys(self.origin[at] for at in anomaly.ops))) for anomaly in found
+        ]
         return judged
 
 

@@ -155,7 +155,7 @@ class _Memo:
     def add(self, config: _Config) -> bool:
         """Remember a search state and return True; return False if an equal or more permissive one was tried."""
         before = self._by_event.setdefault(config.event, {}).setdefault((config.mask, config.state), [])
-        if any(config.covered & ~each == 0 for each in before):
+        if any(config.covered & ~covered == 0 for covered in before):
             return False
         before.append(config.covered)
         self._count += 1
@@ -278,7 +278,7 @@ class _LinearizationSearch:
         unknown: tuple[int, ...] = ()
         for event, (at, begins) in enumerate(self._events):
             if self._calls[at].completed is None:
-                unknown = (*unknown, at) if begins else tuple(each for each in unknown if each != at)
+                unknown = (*unknown, at) if begins else tuple(other for other in unknown if other != at)
             elif begins:
                 running[at] = None
             else:
@@ -395,7 +395,7 @@ def explain_stuck(narrator: OperationNarrator, numbers: Sequence[int], found: Fo
     """Explain why the searched operations have no order. ``states`` has the possible values at the end, in words."""
     assert found.stuck is not None
     number = int(numbers[found.stuck])
-    last = [int(numbers[each]) for each in found.prefix[-_SHOWN_BEFORE:]]
+    last = [int(numbers[call]) for call in found.prefix[-_SHOWN_BEFORE:]]
     text = (
         f"no order of the operations on {narrator.key(number)} allows {narrator.op(number)}: when it "
         f"{narrator.done(number)}, the value could only be {states}. The longest possible order has "

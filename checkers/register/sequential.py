@@ -141,7 +141,9 @@ def _interleaves(ops: Operations, found: Sources, n: int, deadline: float) -> bo
     place = places(ops, found)
     processes: list[list[ProcessStep]] = [[] for _ in range(place.processes)]
     columns = (place.process, ops.key, ops.access, ops.slot, ops.old_slot, ops.completed, ops.invoked)
-    for process, key, access, slot, old, completed, invoked in zip(*(each.tolist() for each in columns), strict=True):
+    for process, key, access, slot, old, completed, invoked in zip(
+        *(column.tolist() for column in columns), strict=True
+    ):
         processes[process].append((key, (access, slot, old), completed < n, invoked))
     branches = np.flatnonzero(place.branches).tolist()
     roots = {int(place.process[at]): (int(place.session[at]), int(place.earlier[at])) for at in branches}

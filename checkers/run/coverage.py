@@ -237,7 +237,9 @@ def _unknown_in_outages(history: History) -> int:
     """Count the operations with an unknown outcome that began during an outage."""
     calls = calls_of(history)
     began = history.time[calls.invoked[clients_work(history)[calls.invoked] & (calls.outcome == INFO_CODE)]]
-    return sum(int(((each.start_ns <= began) & (began < each.end_ns)).sum()) for each in _outages(faults_of(history)))
+    return sum(
+        int(((outage.start_ns <= began) & (began < outage.end_ns)).sum()) for outage in _outages(faults_of(history))
+    )
 
 
 def modes_missed(used: Mapping[str, int], modes: Sequence[str]) -> list[str]:
@@ -331,8 +333,8 @@ def transactions_overlapped(history: History) -> bool:
     entries = (notes[OPEN_US] for op in history.ops() for notes in transactions_in(op) if OPEN_US in notes)
     while more := list(itertools.islice(entries, max(len(times), _FIRST_LOOK))):
         times += more
-        whole = np.array([each for each in times if len(each) == 2], np.int64).reshape(-1, 2)
-        if _any_inside(np.array([each[0] for each in times], np.int64), whole[:, 0], whole[:, 1]):
+        whole = np.array([pair for pair in times if len(pair) == 2], np.int64).reshape(-1, 2)
+        if _any_inside(np.array([pair[0] for pair in times], np.int64), whole[:, 0], whole[:, 1]):
             return True
     return False
 

@@ -37,7 +37,7 @@ class DamageExits:
 
     def note(self) -> str:
         """Return half a sentence on how many stores have noticed their damage; empty without such faults."""
-        answers = [bool(each) for each in map(_noticed, self._faults) if each is not None]
+        answers = [bool(noticed) for noticed in map(_noticed, self._faults) if noticed is not None]
         return f"damaged stores whose log names the damage: {sum(answers)} of {len(answers)}" if answers else ""
 
     def _fault_of(self, ended: ServerExit) -> InjectedFault | None:
@@ -52,5 +52,5 @@ def _noticed(fault: InjectedFault) -> object:
         table = tables.pop()
         if NOTICED in table:
             return table[NOTICED]
-        tables += [each for each in table.values() if isinstance(each, dict)]
+        tables += [entry for entry in table.values() if isinstance(entry, dict)]
     return None

@@ -102,7 +102,7 @@ def timing_of(history: History, load: Load, limit_ns: int, rounded: Rounding = i
     took, is_answered = latencies_in(history, load)
     times = (took[is_answered], took[~is_answered], load.never_began)
     return Timing(
-        Latencies(*(counted(each.tolist(), rounded) for each in times)),
+        Latencies(*(counted(column.tolist(), rounded) for column in times)),
         ok=int(((load.calls.outcome == OK_CODE) & (ends <= end)).sum()),
         span=[int(starts[0]), end],
         due=load.due,

@@ -110,7 +110,9 @@ def summarise(history: History, shown: Shown, threads: int, zones: str, pace: Pa
     counts: dict[str, dict[str, int]] = {}
     latencies: dict[str, dict[str, Histogram]] = {}
     for code in np.unique(history.f[calls.invoked]).tolist():
-        masks = {name: (history.f[calls.invoked] == code) & (calls.outcome == each) for name, each in OUTCOMES.items()}
+        masks = {
+            name: (history.f[calls.invoked] == code) & (calls.outcome == outcome) for name, outcome in OUTCOMES.items()
+        }
         counts[history.f_names[code]] = {name: int(mask.sum()) for name, mask in masks.items()}
         latencies[history.f_names[code]] = {
             name: _histogram((ended - begun)[mask & (ended >= 0)]) for name, mask in masks.items()
@@ -247,7 +249,7 @@ class Outline:
             for outcome, histogram in summary.latencies[f].items():
                 self._latencies[f][outcome].update(histogram)
         counts = _total(summary.counts)
-        ok = _total({f: each["ok"] for f, each in summary.latencies.items()})
+        ok = _total({f: latencies["ok"] for f, latencies in summary.latencies.items()})
         begin, end = summary.shown.span or (summary.end_ns, summary.end_ns)
         outcomes = (counts["ok"], counts["fail"], counts["info"])
         self.rows.append(
@@ -262,8 +264,10 @@ class Outline:
         """Return the counts of outcomes and the quantiles of latency in all epochs, by the name of the operation."""
 
         def quantiles(f: str) -> dict[str, dict[str, int]]:
-            found = {outcome: each for outcome, each in self._latencies[f].items() if each}
-            return {key: {name: _latency(each, at) for name, at in QUANTILES.items()} for key, each in found.items()}
+            found = {outcome: counts for outcome, counts in self._latencies[f].items() if counts}
+            return {
+                key: {name: _latency(counts, at) for name, at in QUANTILES.items()} for key, counts in found.items()
+            }
 
         return {f: _with_share(counts) | {"latency_ns": quantiles(f)} for f, counts in self._counts.items()}
 
@@ -273,7 +277,8 @@ class Outline:
         ``threads`` is the number of client threads.
         """
         errors = {
-            name: dict(each.most_common()) if isinstance(each, Counter) else each for name, each in self._errors.items()
+            name: dict(errors.most_common()) if isinstance(errors, Counter) else errors
+            for name, errors in self._errors.items()
         }
         found = availability(self.skeleton, threads)
         if (longest := found["longest_outage"]) and longest["end_ns"] - longest["begin_ns"] <= NOTABLE_NS:

@@ -51,40 +51,40 @@ class ServerExits:
         """
         beyond = [fault.start_ns for fault in faults if fault.exceeds_assumptions]
         damage = DamageExits(faults)
-        exits = [_gravest(each.judged_again(), damage) for each in self._exits]
+        exits = [_gravest(end.judged_again(), damage) for end in self._exits]
         ordered = _at_our_failpoints(exits, faults)
-        exits = [each for each in exits if each not in ordered or each.restarted is None]
+        exits = [end for end in exits if end not in ordered or end.restarted is None]
         disks = DiskExits(faults, exits)
-        expected = [each for each in exits if each in ordered or is_excused(each, faults) or damage.excuses(each)]
-        doubted = [each for each in exits if each not in expected and damage.doubts(each)]
-        unreadable = [each for each in exits if disks.cannot_start(each) and not damage.excuses(each)]
-        rest = [each for each in exits if each not in (*expected, *doubted, *unreadable)]
-        panics = [each for each in rest if each.cause == "crash" and not each.failed_starts and not disks.doubts(each)]
-        excused = [each for each in panics if min(beyond, default=each.time) < each.time]
-        crashes = [each for each in panics if each not in excused]
-        others = [each for each in rest if each not in panics and not each.recovered]
-        others += [each for each in expected if each.restarted is None]
-        failed_starts = sum(each.failed_starts for each in exits if each.recovered and each in rest)
+        expected = [end for end in exits if end in ordered or is_excused(end, faults) or damage.excuses(end)]
+        doubted = [end for end in exits if end not in expected and damage.doubts(end)]
+        unreadable = [end for end in exits if disks.cannot_start(end) and not damage.excuses(end)]
+        rest = [end for end in exits if end not in (*expected, *doubted, *unreadable)]
+        panics = [end for end in rest if end.cause == "crash" and not end.failed_starts and not disks.doubts(end)]
+        excused = [panic for panic in panics if min(beyond, default=panic.time) < panic.time]
+        crashes = [panic for panic in panics if panic not in excused]
+        others = [end for end in rest if end not in panics and not end.recovered]
+        others += [end for end in expected if end.restarted is None]
+        failed_starts = sum(end.failed_starts for end in exits if end.recovered and end in rest)
         valid: Validity = False if crashes or unreadable else "unknown" if others or doubted else True
-        down = others or doubted or any(each.restarted is None for each in crashes)  # it could not crash again
-        notes = [_describe(each) for each in (*crashes, *unreadable)]
-        notes += [_describe(each, "" if each in expected else _unexpected(each)) for each in others]
-        notes += [_describe(each, ", after a fault that TiKV does not promise to survive") for each in excused]
-        notes += [f"{each.describe()}, without naming the damage of its files" for each in doubted]
-        notes += [_describe(each) for each in expected if each not in others and not damage.excuses(each)]
-        notes += [f"{each.describe()} because of its damaged files" for each in exits if damage.excuses(each)]
+        down = others or doubted or any(crash.restarted is None for crash in crashes)  # it could not crash again
+        notes = [_describe(end) for end in (*crashes, *unreadable)]
+        notes += [_describe(end, "" if end in expected else _unexpected(end)) for end in others]
+        notes += [_describe(panic, ", after a fault that TiKV does not promise to survive") for panic in excused]
+        notes += [f"{end.describe()}, without naming the damage of its files" for end in doubted]
+        notes += [_describe(end) for end in expected if end not in others and not damage.excuses(end)]
+        notes += [f"{end.describe()} because of its damaged files" for end in exits if damage.excuses(end)]
         notes += filter(None, [damage.note()])
         if failed_starts:
             notes.append(f"failed starts, after which the servers started: {failed_starts}")
         if ordered:
             notes.append(f"panics at the failpoints of this run: {len(ordered)}")
-        anomalies = [_anomaly(CRASH, each, each.time) for each in crashes]
-        anomalies += [_anomaly(UNREADABLE, each, disks.last_fault_before(each)) for each in unreadable]
+        anomalies = [_anomaly(CRASH, crash, crash.time) for crash in crashes]
+        anomalies += [_anomaly(UNREADABLE, end, disks.last_fault_before(end)) for end in unreadable]
         return Verdict(
             self.name,
             valid,
             anomalies=anomalies,
-            counts=dict(Counter(each.name for each in anomalies)),
+            counts=dict(Counter(anomaly.name for anomaly in anomalies)),
             details={"exits": msgspec.to_builtins(exits)},
             note="; ".join(notes),
             rest="unknown" if down else True,
@@ -97,7 +97,7 @@ def _gravest(ended: ServerExit, damage: DamageExits) -> ServerExit:
     """Return the first panic of a process that has no excuse of its own; without one, the exit as it is."""
     panics = () if ended.failed_starts else (ended, *ended.further_panics())
     return next(
-        (each for each in panics if each.cause == "crash" and not (each.failpoint or damage.excuses(each))), ended
+        (panic for panic in panics if panic.cause == "crash" and not (panic.failpoint or damage.excuses(panic))), ended
     )
 
 
@@ -126,7 +126,7 @@ def _at_our_failpoints(exits: Sequence[ServerExit], faults: Sequence[InjectedFau
     """
     plans = [fault.plan.get("points") for fault in faults if kind_row(fault.kind).excuses_points]
     points = [name for names in plans if isinstance(names, list) for name in names]
-    return [each for each in exits if each.failpoint and each.failpoint in points and not each.failed_starts]
+    return [end for end in exits if end.failpoint and end.failpoint in points and not end.failed_starts]
 
 
 def _anomaly(name: str, ended: ServerExit, start_ns: int) -> Anomaly:
@@ -149,7 +149,7 @@ class DiskExits:
 
     def __init__(self, faults: Sequence[InjectedFault], exits: Sequence[ServerExit]) -> None:
         self._faults = faults
-        self._full = {each.node: each for each in exits if each.cause == "full"}
+        self._full = {end.node: end for end in exits if end.cause == "full"}
 
     def doubts(self, ended: ServerExit) -> bool:
         """Whether the server may not be to blame for a crash, because its disk had filled without a fault.

@@ -105,7 +105,7 @@ def _are_writes(history: History, invoked: Longs, completed: Longs, layout: Layo
     for code, name in enumerate(history.f_names):
         ended = completed[(names == code) & (completed >= 0)]
         samples = (ended[history.type[ended] == OK_CODE], ended)
-        places = (at for each in samples for at in each[:: len(each) // _SAMPLE + 1].tolist())
+        places = (at for sample in samples for at in sample[:: len(sample) // _SAMPLE + 1].tolist())
         if name not in (READBACK, SET_UP) and any(layout.keys_of(history.op(at)) for at in places):
             writing.append(code)
     return np.isin(names, writing)
@@ -136,17 +136,17 @@ def _joined(parts: Iterable[WriteOutage], served: Sequence[tuple[int, int]]) -> 
     firsts = [*(first for first, _ in ordered), NEVER]
     lasts: list[int] = np.maximum.accumulate([-1, *(last for _, last in ordered)]).tolist()
     gaps: dict[int, list[WriteOutage]] = defaultdict(list)  # by the number of served times before
-    for each in sorted(parts, key=lambda each: each.begin_ns):
-        for gap in range(bisect.bisect_right(firsts, each.begin_ns), bisect.bisect_left(firsts, each.end_ns) + 1):
-            begin, end = max(each.begin_ns, lasts[gap]), min(each.end_ns, firsts[gap])
+    for outage in sorted(parts, key=lambda part: part.begin_ns):
+        for gap in range(bisect.bisect_right(firsts, outage.begin_ns), bisect.bisect_left(firsts, outage.end_ns) + 1):
+            begin, end = max(outage.begin_ns, lasts[gap]), min(outage.end_ns, firsts[gap])
             if begin > end:
                 continue
             found = gaps[gap]
             if found and begin - found[-1].end_ns <= PAUSE:
                 found[-1] = msgspec.structs.replace(found[-1], end_ns=max(end, found[-1].end_ns))
             else:
-                found.append(WriteOutage(begin, end, each.key))
-    return [each for gap in sorted(gaps) for each in gaps[gap] if each.length > NOTABLE_NS]
+                found.append(WriteOutage(begin, end, outage.key))
+    return [outage for gap in sorted(gaps) for outage in gaps[gap] if outage.length > NOTABLE_NS]
 
 
 def write_outage_details(writes: Sequence[RegionWrites] | None) -> dict[str, Any]:
@@ -157,12 +157,12 @@ def write_outage_details(writes: Sequence[RegionWrites] | None) -> dict[str, Any
     if not writes:
         return {}
     parts: dict[int | str, list[RegionWrites]] = defaultdict(list)
-    for each in writes:
-        parts[each.region].append(each)
+    for part in writes:
+        parts[part.region].append(part)
     found = [
         outage
         for own in parts.values()  # of equals, the one of ALL says most, and comes first
-        for outage in _joined((it for each in own for it in each.outages), [it for each in own for it in each.served])
+        for outage in _joined((it for part in own for it in part.outages), [it for part in own for it in part.served])
     ]
     return {WRITE_OUTAGE: msgspec.to_builtins(max(found, key=lambda outage: outage.length, default=None))}
 

@@ -216,7 +216,7 @@ def _outside_of_range(left: Mapping[str, int], last: Op, allowed: Sequence[_Gues
         gains = sum(effect for effect in effects if effect > 0)
         losses = -sum(effect for effect in effects if effect < 0)
         if not -losses <= change <= gains:
-            low, high = (last.value[account] - change + each for each in (-losses, gains))
+            low, high = (last.value[account] - change + shift for shift in (-losses, gains))
             right = str(low) if low == high else f"{low} to {high}"
             text = f"{account} has {last.value[account]} after all faults, but its transfers leave {right}"
             yield "wrong-balance", [last.index], text

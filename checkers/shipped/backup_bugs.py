@@ -15,7 +15,7 @@ def backup_bug_notes(versions: Iterable[str]) -> list[str]:
     bugs = [shipped_findings()[name] for name in BACKUP_BUGS]
     return [
         f"backups can lose writes or make a store of TiKV {version} panic by known bugs "
-        f"({', '.join(link_label(each.report) for each in known)}); {listed(known[0].fixed_in)} have the fixes"
+        f"({', '.join(link_label(bug.report) for bug in known)}); {listed(known[0].fixed_in)} have the fixes"
         for version in sorted({version.removeprefix("v") for version in versions})
-        if (known := [each for each in bugs if each.affects(version)])
+        if (known := [bug for bug in bugs if bug.affects(version)])
     ]

@@ -66,18 +66,18 @@ def lost_read_index(anomaly: Anomaly, record: RunRecord) -> bool:
         return False
     addresses = record.addresses.get(panic.node, ())
     recent = record.trace.between(panic.time - _LONGEST_READ, panic.time)
-    held = _held_reads([each for each in recent if each.store in addresses], panic.time)
-    regions = {each.region for each in held if "read-committed" in each.modes}
+    held = _held_reads([request for request in recent if request.store in addresses], panic.time)
+    regions = {request.region for request in held if "read-committed" in request.modes}
     if named := _CONTEXT_REGION.search(panic.message):
         return int(named[1]) in regions
-    reads = Counter(each.region for each in held)
+    reads = Counter(request.region for request in held)
     return any(reads[region] > 1 for region in regions)
 
 
 def _held_reads(requests: Sequence[TracedRequest], end: int) -> list[TracedRequest]:
     """Return the follower reads that a store had not answered when the store ended."""
     last_served = max(
-        (each.sent for each in requests if each.answer and not _failed(each) and each.answer.time < end),
+        (request.sent for request in requests if request.answer and not _failed(request) and request.answer.time < end),
         default=end - _LONGEST_READ,
     )
 
@@ -90,7 +90,7 @@ def _held_reads(requests: Sequence[TracedRequest], end: int) -> list[TracedReque
         # A store keeps a read whose client has given up. But a broken connection may be of its previous process.
         return not _BROKE.search(answer.detail) or last_served <= answer.time
 
-    return [each for each in requests if "replica-read" in each.modes and is_held(each)]
+    return [request for request in requests if "replica-read" in request.modes and is_held(request)]
 
 
 def _failed(request: TracedRequest) -> bool:
@@ -106,8 +106,11 @@ def polled_ended_scan(anomaly: Anomaly, record: RunRecord) -> bool:
     lookups = {value.get("ts") for value in selects if value[SELECT].get("kind") == "lookup"}
     addresses = record.addresses.get(panic.node, ())
     return any(
-        each.type == "Cop" and each.store in addresses and each.start_ts in lookups and _was_sent_in_vain(each)
-        for each in record.trace.between(panic.time - _JUST_BEFORE, panic.time)
+        request.type == "Cop"
+        and request.store in addresses
+        and request.start_ts in lookups
+        and _was_sent_in_vain(request)
+        for request in record.trace.between(panic.time - _JUST_BEFORE, panic.time)
     )
 
 
@@ -122,8 +125,8 @@ def wrote_snapshot_to_full_disk(anomaly: Anomaly, record: RunRecord) -> bool:
     message, logged_at = _NO_SNAPSHOT.search(anomaly.about.message), _LOGGED_AT.search(anomaly.about.message)
     if not (panic and message and logged_at and record.folder and _OF_RAFT.search(panic.file)):
         return False
-    filled = (each for each in record.faults if kind_row(each.kind).disk == "fills" and panic.node in each.targets)
-    if not any(each.verified and each.start_ns <= panic.time <= each.end_ns + _JUST_BEFORE for each in filled):
+    filled = (fault for fault in record.faults if kind_row(fault.kind).disk == "fills" and panic.node in fault.targets)
+    if not any(fault.verified and fault.start_ns <= panic.time <= fault.end_ns + _JUST_BEFORE for fault in filled):
         return False
     try:
         with (record.folder.logs / f"{panic.node}.log").open(encoding="utf-8", errors="replace") as log:

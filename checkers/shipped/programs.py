@@ -53,7 +53,7 @@ class _Case(NamedTuple):
 
     def is_valid_with(self, repaired: StepOutcome) -> bool:
         """Return whether the program keeps all rules if the call has this outcome instead."""
-        outcomes = tuple(repaired if each is self.outcome else each for each in self.trace.outcomes)
+        outcomes = tuple(repaired if outcome is self.outcome else outcome for outcome in self.trace.outcomes)
         return judge(Trace(self.trace.program, outcomes)) is None
 
 
@@ -154,23 +154,23 @@ class _Wait(NamedTuple):
 
 def _wait_of(case: _Case) -> _Wait | None:
     """Return what a stuck call waits for, if no store was asked to remove that lock, and all else is valid."""
-    exchanges = sorted(case.outcome.exchanges, key=lambda each: each.last)
-    loop = next((each for each in reversed(exchanges) if each.request != "resolve"), None)  # it still goes on
+    exchanges = sorted(case.outcome.exchanges, key=lambda exchange: exchange.last)
+    loop = next((sent for sent in reversed(exchanges) if sent.request != "resolve"), None)  # it still goes on
     if loop is None or loop.txn != case.step.txn or loop.times < _RETRIES or case.step.call in READS:
         return None
     lock = loop.lock
     if lock is None or not lock.pessimistic or not case.is_valid_with(replace(case.outcome, stuck=False)):
         return None
-    of_owner = [each for each in exchanges if each.txn == lock.txn]
+    of_owner = [exchange for exchange in exchanges if exchange.txn == lock.txn]
     granted = [
-        each.last for each in of_owner if (each.request, each.answer) == ("lock", "accepted") and lock.key in each.keys
+        sent.last for sent in of_owner if (sent.request, sent.answer) == ("lock", "accepted") and lock.key in sent.keys
     ]
     if not granted:
         return None
-    since = [each for each in of_owner if each.last > granted[-1]]
-    if any(_should_remove(each, lock) for each in since):
+    since = [exchange for exchange in of_owner if exchange.last > granted[-1]]
+    if any(_should_remove(exchange, lock) for exchange in since):
         return None  # the store has kept the lock, which is another bug
-    statuses = [each for each in of_owner if each.request == "status"]
+    statuses = [exchange for exchange in of_owner if exchange.request == "status"]
     if not statuses or loop.last - statuses[-1].last < _QUIET:
         return None
     return _Wait(lock, statuses[-1], since)
@@ -189,7 +189,7 @@ def _resolves_only_async_keys(case: _Case) -> bool:
     wait = _wait_of(case)
     if wait is None:
         return False
-    resolves = any(each.request == "resolve" and each.times >= _RETRIES for each in wait.since)
+    resolves = any(exchange.request == "resolve" and exchange.times >= _RETRIES for exchange in wait.since)
     return wait.status.answer == "async" and wait.lock.key not in wait.status.listed and resolves
 
 
@@ -198,7 +198,7 @@ def _trusts_cached_status(case: _Case) -> bool:
     wait = _wait_of(case)
     if wait is None:
         return False
-    is_idle = all(each.times < _RETRIES or each.last <= wait.status.last for each in wait.since)
+    is_idle = all(exchange.times < _RETRIES or exchange.last <= wait.status.last for exchange in wait.since)
     return wait.lock.key == wait.lock.primary and wait.status.answer in _DECIDED and is_idle
 
 
@@ -214,14 +214,14 @@ def _is_false_failure_with_check(case: _Case) -> bool:
 def _failed_at_unlisted_check(case: _Case) -> bool:
     """Return whether each denied commit had prewritten all listed keys, and failed at a key that it only checks."""
     denied = [(step, outcome) for _, step, outcome in case.trace.rows() if outcome.committed]
-    return case.violation.by_library and all(_has_unlisted_check(case.trace, *each) for each in denied)
+    return case.violation.by_library and all(_has_unlisted_check(case.trace, *denial) for denial in denied)
 
 
 def _has_unlisted_check(trace: Trace, commit: Step, outcome: StepOutcome) -> bool:
-    prewrites = [each for each in outcome.exchanges if (each.txn, each.request) == (commit.txn, "async-prewrite")]
-    listed = {key for each in prewrites for key in each.listed}
-    written = {key for each in prewrites if each.answer in ("accepted", "unknown") for key in each.keys}
-    failed = {key for each in prewrites if each.answer in ("refused", "locked") for key in each.keys} - written
+    prewrites = [sent for sent in outcome.exchanges if (sent.txn, sent.request) == (commit.txn, "async-prewrite")]
+    listed = {key for prewrite in prewrites for key in prewrite.listed}
+    written = {key for prewrite in prewrites if prewrite.answer in ("accepted", "unknown") for key in prewrite.keys}
+    failed = {key for sent in prewrites if sent.answer in ("refused", "locked") for key in sent.keys} - written
     calls: dict[str, list[str]] = {}
     for _, step, out in trace.rows():
         if step.txn == commit.txn and step.call in WRITES and step.mode != UNDONE and out.status == "ok":
@@ -244,9 +244,9 @@ def _lost_values_in_retry(case: _Case) -> bool:
 def _with_lost_values(step: Step, outcome: StepOutcome) -> StepOutcome:
     values = dict(outcome.values)
     answered: dict[str, list[str]] = {}
-    for each in sorted(outcome.exchanges, key=lambda each: each.first):
-        if (each.txn, each.request, each.answer) == (step.txn, "shared-lock", "accepted"):
-            for key, value in each.values:
+    for exchange in sorted(outcome.exchanges, key=lambda exchange: exchange.first):
+        if (exchange.txn, exchange.request, exchange.answer) == (step.txn, "shared-lock", "accepted"):
+            for key, value in exchange.values:
                 answered.setdefault(key, []).append(value)
     lost = {key: said[0] for key, said in answered.items() if values.get(key) == said[-1] == ABSENT}
     return replace(outcome, values=tuple((values | lost).items()))

@@ -45,7 +45,7 @@ def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Reco
 
     ``fixes`` replaces what the list says about fixes today, so that a stored run keeps its verdict.
     """
-    similar = [each for each in shipped_findings().values() if _has_symptom(anomaly, record, each)]
+    similar = [finding for finding in shipped_findings().values() if _has_symptom(anomaly, record, finding)]
     for finding in similar:
         is_our_source = finding.component != "client-go" or not record.has_other_library
         if is_our_source and (proof := _all_proofs().get(finding.id)) and proof.holds(anomaly, record):
@@ -53,8 +53,10 @@ def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Reco
             if label := then.match(record.versions[finding.component]):
                 return label
     # Among equal symptoms, a bug that an upgrade would mend comes first.
-    similar.sort(key=lambda each: not (each.fixed_in and any(map(each.affects, record.versions[each.component]))))
-    return next(filter(None, (each.resemblance(record.versions[each.component]) for each in similar)), None)
+    similar.sort(
+        key=lambda finding: not (finding.fixed_in and any(map(finding.affects, record.versions[finding.component])))
+    )
+    return next(filter(None, (finding.resemblance(record.versions[finding.component]) for finding in similar)), None)
 
 
 def may_be_known(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -67,7 +69,7 @@ def may_be_known(anomaly: Anomaly, record: RunRecord) -> bool:
     rollback = shipped_findings()[_UNPROTECTED]
     if not _has_symptom(anomaly, record, rollback) or not any(map(rollback.is_expected_in, record.versions["TiKV"])):
         return False
-    return not any(each.for_update_ts for each in _prewrites_behind(broken, record))
+    return not any(prewrite.for_update_ts for prewrite in _prewrites_behind(broken, record))
 
 
 def acceptable_findings() -> dict[str, tuple[str, ...]]:
@@ -89,7 +91,7 @@ def _has_symptom(anomaly: Anomaly, record: RunRecord, finding: ShippedFinding) -
         return False
     if symptom.setting and record.settings and symptom.setting not in record.settings:
         return False
-    if symptom.fault and not any(symptom.fault in f"{each.kind} {each.plan}" for each in record.faults):
+    if symptom.fault and not any(symptom.fault in f"{fault.kind} {fault.plan}" for fault in record.faults):
         return False
     if (proof := _all_proofs().get(finding.id)) and not proof.sign(anomaly, record):
         return False
@@ -100,8 +102,8 @@ def _has_symptom(anomaly: Anomaly, record: RunRecord, finding: ShippedFinding) -
 
 def _lost_manifest_with_power(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether PD finds LevelDB's manifest empty, and the last fault of its disk was a verified power loss."""
-    last = (each for each in record.faults if each.start_ns == anomaly.start_ns)
-    nodes = [node for each in last if each.kind.endswith("power-loss") and each.verified for node in each.targets]
+    last = (fault for fault in record.faults if fault.start_ns == anomaly.start_ns)
+    nodes = [node for fault in last if fault.kind.endswith("power-loss") and fault.verified for node in fault.targets]
     return _EMPTY_MANIFEST in anomaly.about.message and anomaly.about.node in nodes
 
 
@@ -125,9 +127,11 @@ def _denied_commit_after_stale_command(anomaly: Anomaly, record: RunRecord) -> b
     if not denied or not record.trace:
         return False
     for notes in denied:
-        commits = [each for each in record.trace.of_transactions([notes.get("start_ts", 0)]) if each.type == "Commit"]
-        errors = {each.answer.error if each.answer and not each.faults else "" for each in commits}
-        if "StaleCommand" not in errors or not errors <= _REFUSALS or any(each.dropped_before for each in commits):
+        commits = [
+            request for request in record.trace.of_transactions([notes.get("start_ts", 0)]) if request.type == "Commit"
+        ]
+        errors = {commit.answer.error if commit.answer and not commit.faults else "" for commit in commits}
+        if "StaleCommand" not in errors or not errors <= _REFUSALS or any(commit.dropped_before for commit in commits):
             return False
     return not record.trace.has_unmarked_gaps
 
@@ -162,19 +166,19 @@ def _rolled_back_optimistic_primary(anomaly: Anomaly, record: RunRecord) -> bool
     if broken is None or len(broken.breaches) < broken.count:
         return False
     prewrites = _prewrites_behind(broken, record)
-    has_all = {each.start_ts for each in broken.breaches} == {each.start_ts for each in prewrites}
-    return has_all and not any(each.for_update_ts for each in prewrites)
+    has_all = {breach.start_ts for breach in broken.breaches} == {prewrite.start_ts for prewrite in prewrites}
+    return has_all and not any(prewrite.for_update_ts for prewrite in prewrites)
 
 
 def _broken_rule(anomaly: Anomaly, record: RunRecord) -> BrokenRule | None:
-    return next((each for each in record.broken_rules if each.label == anomaly.rule), None)
+    return next((broken for broken in record.broken_rules if broken.label == anomaly.rule), None)
 
 
 def _prewrites_behind(broken: BrokenRule, record: RunRecord) -> list[TracedRequest]:
     """Return the traced prewrites of the transactions that broke a rule."""
-    owners = {each.start_ts for each in broken.breaches}
+    owners = {breach.start_ts for breach in broken.breaches}
     requests = record.trace.of_transactions(owners) if record.trace else ()
-    return [each for each in requests if each.type == "Prewrite"]
+    return [request for request in requests if request.type == "Prewrite"]
 
 
 _PROOFS: Final = frozendict({

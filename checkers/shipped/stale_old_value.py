@@ -36,7 +36,7 @@ class _Subscription:
         self._trace = trace
         self._key = key
         self._outcome = outcome
-        commits = {each.start_ts: each.ts for stream in outcome.streams for each in stream.events if each.ts}
+        commits = {event.start_ts: event.ts for stream in outcome.streams for event in stream.events if event.ts}
         writers = (txn for txn in txns if key in txn.writes and txn.start_ts in commits)
         self._writers = sorted(writers, key=lambda txn: commits[txn.start_ts])
         self._commits = commits
@@ -44,11 +44,11 @@ class _Subscription:
     def repaired(self) -> StepOutcome:
         """Return the step's outcome with the right old values in place of the cached ones."""
         streams = self._outcome.streams
-        return replace(self._outcome, streams=tuple(self._repaired_stream(each) for each in streams))
+        return replace(self._outcome, streams=tuple(self._repaired_stream(stream) for stream in streams))
 
     def _repaired_stream(self, stream: FeedStream) -> FeedStream:
         is_first = stream is self._outcome.streams[0]
-        return replace(stream, events=tuple(self._repaired_event(each, is_first=is_first) for each in stream.events))
+        return replace(stream, events=tuple(self._repaired_event(event, is_first=is_first) for event in stream.events))
 
     def _repaired_event(self, event: FeedEvent, *, is_first: bool) -> FeedEvent:
         place = next((at for at, txn in enumerate(self._writers) if txn.start_ts == event.start_ts), 0)
@@ -63,14 +63,20 @@ class _Subscription:
 
     def _locked_values(self, writer: ProgramTxn, earlier: Sequence[ProgramTxn]) -> set[str]:
         """Return the values that the key had when a store took a lock of ``writer``, by the order of the answers."""
-        taken = [each for each in self._outcome.exchanges if self._key in each.keys and each.answer in _TAKEN]
-        prewrites = [each for each in taken if each.request in ("prewrite", "async-prewrite")]
-        written = [min((each.first for each in prewrites if each.txn == txn.id), default=0) for txn in earlier]
+        taken = [
+            exchange for exchange in self._outcome.exchanges if self._key in exchange.keys and exchange.answer in _TAKEN
+        ]
+        prewrites = [exchange for exchange in taken if exchange.request in ("prewrite", "async-prewrite")]
+        written = [
+            min((prewrite.first for prewrite in prewrites if prewrite.txn == txn.id), default=0) for txn in earlier
+        ]
         values = [INITIAL[self._key], *(txn.writes[self._key] for txn in earlier)]
-        locks = [each for each in taken if each.txn == writer.id and each.request in ("lock", "shared-lock")]
-        return {values[sum(at < place for at in written)] for each in locks for place in (each.first, each.last)}
+        locks = [
+            exchange for exchange in taken if exchange.txn == writer.id and exchange.request in ("lock", "shared-lock")
+        ]
+        return {values[sum(at < place for at in written)] for lock in locks for place in (lock.first, lock.last)}
 
     def _locked_before_subscription(self, writer: ProgramTxn, commit_ts: int) -> bool:
         """Return whether a call that locked the key after this commit began before the first scan had ended."""
         locks = (out for _, step, out in self._trace.rows() if step.txn == writer.id and self._key in out.locked)
-        return any(each.ts >= commit_ts and each.began < self._outcome.ended for each in locks)
+        return any(lock.ts >= commit_ts and lock.began < self._outcome.ended for lock in locks)

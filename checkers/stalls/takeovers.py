@@ -75,7 +75,9 @@ def found_in(vacancies: Iterable[Vacancy], faults: Sequence[InjectedFault]) -> F
 
 def why_undecided(vacancies: Iterable[Vacancy], *, is_drill: bool) -> str:
     """Return a phrase on the vacancies that neither prove a stall nor ended in time; empty if there is none."""
-    undecided = [each for each in vacancies if not each.is_proved and (_is_overdue(each) or not each.was_filled)]
+    undecided = [
+        vacancy for vacancy in vacancies if not vacancy.is_proved and (_is_overdue(vacancy) or not vacancy.was_filled)
+    ]
     if not undecided:
         return ""
     longest = max(undecided, key=_length_ns)

@@ -192,7 +192,7 @@ class StreamingBank:
         odd = facts.contradictions
         table = window.table
         for row in np.concatenate((odd.garbage, odd.aborted))[:, 0].tolist():
-            named = [int(each) for each in window.raw[row, WRITER:] if int(each) in self._failed]
+            named = [int(writer) for writer in window.raw[row, WRITER:] if int(writer) in self._failed]
             if named:
                 reader = table[facts.row_txn[row]]
                 return anomaly_of("G1a", reader, f"T{reader[ID]} saw what T{named[0]} wrote, which had failed.")
@@ -205,7 +205,7 @@ class StreamingBank:
             return None
         found = StrictSerializability().check(window, CheckContext()).anomalies[0]
         at = [int(window.position[index]) for index in found.ops]
-        members = "; ".join(who(table[np.searchsorted(table[:, INVOKED], each)]) for each in at)
+        members = "; ".join(who(table[np.searchsorted(table[:, INVOKED], invoked)]) for invoked in at)
         text = f"{found.name} among {members}: the check of the recorded history explains it."
         return Anomaly(found.name, at, text, rules_out=found.rules_out)
 
@@ -225,7 +225,7 @@ class StreamingBank:
             if self._past.may_show_up(own[one[INVOKED]]):
                 self._unseen[one[ID]] = (one, own[one[INVOKED]])
         if len(self._unseen) > self._purged_at:
-            self._unseen = {id_: each for id_, each in self._unseen.items() if self._past.may_show_up(each[1])}
+            self._unseen = {id_: entry for id_, entry in self._unseen.items() if self._past.may_show_up(entry[1])}
             self._purged_at = max(1024, 2 * len(self._unseen))
         stays = ~folded & ~unseen & ~is_open
         self._folded += int(folded.sum())

@@ -308,7 +308,7 @@ def _anomaly(decided: ZoneFindings, table: Longs) -> Anomaly | None:
         name = "non-linearizable"
         blocks_of = decided.conflicts[0][:2]
         members = [np.flatnonzero(blocks.head == head) for head in blocks_of]
-        last = [each[np.argmax(table[each, INVOKED])] for each in members if len(each)]
+        last = [rows[np.argmax(table[rows, INVOKED])] for rows in members if len(rows)]
         concerned = np.array([*blocks_of, *last])
         why = "have no valid order: their values and their times contradict each other"
     else:

@@ -158,13 +158,12 @@ class _TxnEncoder:
         """Raise an error that explains what is wrong with a malformed value."""
         if not isinstance(value, list):
             raise ValueError(f"a transaction must be a list of micro-operations, not {value!r:.80}")  # noqa: TRY004
-        for each in value:
-            if micro_op_name(each) not in ("r", self._write):
-                raise ValueError(
-                    f'a micro-operation must be ["r", key, value] or ["{self._write}", key, value], not {each!r:.80}'
-                )
-            if micro_op_name(each) != "r" and each[2] is None:
-                raise ValueError(f"{list(each)!r:.80} writes nil, which is reserved for the initial state")
+        for micro_op in value:
+            if micro_op_name(micro_op) not in ("r", self._write):
+                forms = f'["r", key, value] or ["{self._write}", key, value]'
+                raise ValueError(f"a micro-operation must be {forms}, not {micro_op!r:.80}")
+            if micro_op_name(micro_op) != "r" and micro_op[2] is None:
+                raise ValueError(f"{list(micro_op)!r:.80} writes nil, which is reserved for the initial state")
 
 
 class RwRegisterEncoder(_TxnEncoder):
@@ -210,8 +209,8 @@ class ListAppendEncoder(_TxnEncoder):
 
 
 def _add_elements(rows: Rows, key: int, elements: list[Any], code: Callable[[Any], int]) -> None:
-    for each in elements:
-        rows += (ELEMENT, key, each if type(each) is int and _LOW < each < _SMALL else code(each))
+    for element in elements:
+        rows += (ELEMENT, key, element if type(element) is int and _LOW < element < _SMALL else code(element))
 
 
 def _common(one: list[Any], other: list[Any]) -> int:

@@ -60,7 +60,7 @@ class TxnNarrator(GraphNarrator):
     def describe(self, txn: int) -> str:
         """Describe a transaction: ``T40 (index 40, process 3: read key 7 as [1 2], append 3 to key 7)``."""
         txns = self.facts.txns
-        shown = [micro_op_text(each) for each in self._value(txn)]
+        shown = [micro_op_text(micro_op) for micro_op in self._value(txn)]
         if len(shown) > _MICRO_OPS:
             shown[_MICRO_OPS - 1 :] = [f"and {len(shown) - _MICRO_OPS + 1} more"]
         what = ", ".join(shown) or "nothing"

@@ -215,6 +215,6 @@ class Freshness:
 def with_freshness(checkers: Sequence[Checker]) -> list[Checker]:
     """Add ``Freshness`` after the checker of lists or registers, if there is one."""
     found: list[Checker] = []
-    for each in checkers:
-        found += [each, Freshness(each.name)] if each.name in _READS else [each]
+    for checker in checkers:
+        found += [checker, Freshness(checker.name)] if checker.name in _READS else [checker]
     return found

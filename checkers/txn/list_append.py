@@ -352,17 +352,17 @@ class AppendNarrator(TxnNarrator):
         ops = self.facts.ops
         found = contradictions(self._beside(row), ops, self._lists)
         value = next(values[0] for name, at, values in found if name == "future-read" and at == row)
-        later = next(each for each in self._beside(row) if ops.what[each] == WRITE and ops.value[each] == value)
+        later = next(other for other in self._beside(row) if ops.what[other] == WRITE and ops.value[other] == value)
         return [self._txn(row)], f"{self._read(row)}, which contains {self.value(later)}, but it appended that later."
 
     def internal(self, row: int) -> Explained:
         """Explain that the list read in ``row`` contradicts earlier reads and appends of its transaction."""
-        before = [each for each in self._beside(row) if each < row]
-        is_write = [bool(self._lists.what[each] == WRITE) for each in before]
+        before = [other for other in self._beside(row) if other < row]
+        is_write = [bool(self._lists.what[other] == WRITE) for other in before]
         last = next((at for at in reversed(range(len(before))) if not is_write[at]), 0)
         said = [
-            f"{'appended' if wrote else 'read it as'} {self.value(each)}"
-            for each, wrote in zip(before[last:], is_write[last:], strict=True)
+            f"{'appended' if wrote else 'read it as'} {self.value(other)}"
+            for other, wrote in zip(before[last:], is_write[last:], strict=True)
         ]
         return [self._txn(row)], f"{self._read(row)}, after it had {' and '.join(said)}."
 

@@ -119,7 +119,7 @@ class RepeatedValues:
         wrote = self._wrote
         own: dict[tuple[int, int], list[int]] = {}
         for value, writes in writes_of.items():
-            for write in (each for each in writes if each != _BEGINNING):
+            for write in (write for write in writes if write != _BEGINNING):
                 own.setdefault((int(wrote.txn[write]), value), []).append(write)
         places: dict[tuple[int, int, int], list[int]] = {}
         for place, (row, value) in enumerate(zip(self._rows.tolist(), shown.tolist(), strict=True)):
@@ -286,7 +286,7 @@ class _WriterSearch:
             )
             if not concerned:
                 break
-            number = next((each for each in concerned if each not in tried), None)
+            number = next((number for number in concerned if number not in tried), None)
             if number is None:
                 return self._try_each(given, concerned[0])
             tried.add(number)

@@ -114,7 +114,7 @@ def _reads(  # noqa: PLR0917 (a part of register_facts)
     seen = wrote.seen[row].astype(np.int64)
     is_nil = ops.value[row] == NIL
     # The last entry is for values that no write shows.
-    version, writer = (np.append(each, np.int32(NONE))[seen] for each in (of_write, wrote.txn))
+    version, writer = (np.append(column, np.int32(NONE))[seen] for column in (of_write, wrote.txn))
     version[is_nil] = ops.key[row[is_nil]]
     is_own = writer == ops.txn[row]
     own = np.flatnonzero(is_own)

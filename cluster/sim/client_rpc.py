@@ -290,7 +290,7 @@ class ClusterConnection:
         self.loop = network.loop
         self.reached = network.reached
         self.deadlocks = network.deadlocks
-        self.near = {each for each, zone in network.zone_of.items() if zone == network.zone_of.get(name)}
+        self.near = {node for node, zone in network.zone_of.items() if zone == network.zone_of.get(name)}
         self.stream = network.streams("client", name)
         self._rpc = Rpc(name, network)
         self.pd = PdClient(self._rpc, pd_members)

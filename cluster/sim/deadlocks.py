@@ -18,7 +18,7 @@ class DeadlockDetector:
             holder = left.pop()
             if holder == waiter:
                 return False
-            left += (new := [each for each in self._waits_for.get(holder, ()) if each not in seen])
+            left += (new := [awaited for awaited in self._waits_for.get(holder, ()) if awaited not in seen])
             seen.update(new)
         return True
 

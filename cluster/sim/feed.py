@@ -110,7 +110,7 @@ class RegionFeed:
         self._peer.machine.observer = None
 
     def _tick(self) -> None:
-        self._downstreams = [each for each in self._downstreams if not each.has_ended]
+        self._downstreams = [downstream for downstream in self._downstreams if not downstream.has_ended]
         if self._downstreams:
             self._server.get_timestamp(self._confirm)
             self._server.after(ADVANCE_INTERVAL_NS, self._tick)

@@ -56,12 +56,12 @@ class PdState(Struct, frozen=True):
 
     def lowest_service_ts(self) -> int:
         """Return the lowest service safe point. The collector counts as a service at the safe point."""
-        return min([self.safe_point, *(each.ts for each in self.services)])
+        return min([self.safe_point, *(point.ts for point in self.services)])
 
     def with_service(self, new: ServiceSafePoint) -> PdState:
         """Drop the expired service safe points, and set ``new`` unless it is below all that remain."""
-        state = replace(self, services=tuple(each for each in self.services if each.expires_ms > new.set_ms))
-        others = tuple(each for each in state.services if each.service != new.service)
+        state = replace(self, services=tuple(point for point in self.services if point.expires_ms > new.set_ms))
+        others = tuple(point for point in state.services if point.service != new.service)
         if new.expires_ms <= new.set_ms:
             return replace(state, services=others)
         return state if new.ts < state.lowest_service_ts() else replace(state, services=(*others, new))

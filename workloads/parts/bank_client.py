@@ -34,7 +34,7 @@ _Scan = Callable[[bytes, bytes, int], Awaitable[list[tuple[bytes, bytes]]]]  # t
 async def open_accounts(store: Store, layout: AccountKeys, codec: RecordCodec, balances: Sequence[int]) -> None:
     """Write the first record of each account; return once all are surely there."""
     records = [initial_record(account, balance) for account, balance in enumerate(balances)]
-    await write_initial(store, {layout.keys[each.account]: codec.encode(each) for each in records})
+    await write_initial(store, {layout.keys[record.account]: codec.encode(record) for record in records})
 
 
 class BankClient(TxnClient):

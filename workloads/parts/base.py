@@ -133,7 +133,11 @@ class TxnWorkload:
         if isinstance(cls.kind, str):
             cls.kind = KINDS.get(cls.kind, cls.kind)
         own = cls.OPTIONS
-        if cls.MISTAKES and isinstance(own, list | tuple) and all(getattr(each, "name", "") != MISTAKE for each in own):
+        if (
+            cls.MISTAKES
+            and isinstance(own, list | tuple)
+            and all(getattr(option, "name", "") != MISTAKE for option in own)
+        ):
             choices = (NO_MISTAKE, *cls.MISTAKES)
             cls.OPTIONS = (*own, WorkloadOption(MISTAKE, NO_MISTAKE, "a planted mistake of the application", choices))
 
@@ -292,7 +296,7 @@ class TxnWorkload:
     def _final_phase(self) -> Generator:
         method = "final_operations"
         last = check_returned(self, method, "a list of operations, such as [('read', None)]", Iterable)
-        drawn = [check_operation(self, method, each) for each in last]
+        drawn = [check_operation(self, method, operation) for operation in last]
         return sequence(*[until_ok(repeat(f, value)) for f, value in drawn])
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
@@ -415,7 +419,7 @@ class MainOperations:
         wanted = self._workload.modes.read_from
         if wanted == ("leader",) or self._answered.issuperset(wanted):
             return []
-        return [each for each in wanted if each not in self._answered and (each != "stale" or self._may_be_stale())]
+        return [way for way in wanted if way not in self._answered and (way != "stale" or self._may_be_stale())]
 
     def update(self, op: Op) -> None:
         """Pass ``op`` to the workload; track start timestamps, and the kinds of replicas that served reads."""

@@ -53,12 +53,12 @@ def _is_claim(value: Any) -> bool:
 
 
 def _is_list_of(kind: type, value: Any) -> bool:
-    return isinstance(value, list | tuple) and all(isinstance(each, kind) for each in value)
+    return isinstance(value, list | tuple) and all(isinstance(item, kind) for item in value)
 
 
 def _is_table_of(kind: type, value: Any) -> bool:
     return isinstance(value, Mapping) and all(
-        isinstance(name, str) and isinstance(each, kind) for name, each in value.items()
+        isinstance(name, str) and isinstance(item, kind) for name, item in value.items()
     )
 
 
@@ -148,7 +148,7 @@ def check_operation(workload: Any, source: str, drawn: Any) -> tuple[str, Any]:
     if all(getattr(kind, name).__qualname__ == f"TxnWorkload.{name}" for name in _CARRY_OUT):
         method = getattr(workload, f, None)
         if method is None:
-            own = [name for name, each in inspect.getmembers(kind, inspect.iscoroutinefunction) if name[0] != "_"]
+            own = [name for name, method in inspect.getmembers(kind, inspect.iscoroutinefunction) if name[0] != "_"]
             if getattr(kind, source).__qualname__.startswith("TxnWorkload."):
                 text = f"{kind.__name__} needs a method `async def {f}(self, txn, value)`"
             else:
@@ -181,7 +181,7 @@ def check_checkers(workload: Any) -> None:
     """
     try:
         found = workload.checkers()
-        wrong = [each for each in found if not _is_checker(each)] if isinstance(found, Iterable) else [found]
+        wrong = [checker for checker in found if not _is_checker(checker)] if isinstance(found, Iterable) else [found]
     except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
         raise explain(error, workload) from None
     if wrong:

@@ -233,7 +233,7 @@ class Transaction(Reads):
 
     def _note_write(self, key: Key) -> None:
         self.written.append(key)
-        self.deleted = [each for each in self.deleted if each != key]
+        self.deleted = [deleted for deleted in self.deleted if deleted != key]
 
     @_awaited
     async def delete(self, key: Key) -> None:
@@ -246,9 +246,9 @@ class Transaction(Reads):
 def copy_json(value: Any) -> Any:
     """Return a deep copy of a JSON value. This is ten times as fast as ``copy.deepcopy``."""
     if isinstance(value, list):
-        return [copy_json(each) if isinstance(each, (list, dict)) else each for each in value]
+        return [copy_json(item) if isinstance(item, (list, dict)) else item for item in value]
     if isinstance(value, dict):
-        return {name: copy_json(each) if isinstance(each, (list, dict)) else each for name, each in value.items()}
+        return {name: copy_json(item) if isinstance(item, (list, dict)) else item for name, item in value.items()}
     return value
 
 

@@ -114,9 +114,11 @@ class FixedRate(MainOperations):
                 return chosen[1]
         new = self._next_new[read]
         if new in ctx.free:
-            self._next_new[read] = next(each for each in count(new + 1) if is_reader(each) == read)
+            self._next_new[read] = next(thread for thread in count(new + 1) if is_reader(thread) == read)
             return new
-        return min((each for each in ctx.free if isinstance(each, int) and is_reader(each) == read), default=None)
+        return min(
+            (thread for thread in ctx.free if isinstance(thread, int) and is_reader(thread) == read), default=None
+        )
 
     def _begin(self, ctx: Context, series: _Series, thread: int) -> Op:
         modes = self._draw_modes(self._stream(ctx, f"modes {series.f}"), series.f)

@@ -226,7 +226,7 @@ class PaymentService(msgspec.Struct, forbid_unknown_fields=True):
     def has_header(self, name: str) -> bool:
         """Whether any request of the mapping has a header with this name, which is in lower case."""
         requests = (self.transfer, self.read, self.status, self.setup, self.limit and self.limit.change)
-        tables = (self.headers, *self.forged, *(each.headers for each in requests if each))
+        tables = (self.headers, *self.forged, *(request.headers for request in requests if request))
         return any(own.lower() == name for table in tables for own in table)
 
 

@@ -71,7 +71,7 @@ class Modes(msgspec.Struct, frozen=True):
         Omit the protocols if there is only ``two-phase``, and the sources if there is only ``leader``.
         """
         read_from = (SAFE_TS,) if self.at_safe_ts else self.read_from
-        chosen = [each for each in (self.commit, read_from) if each not in (("two-phase",), ("leader",))]
+        chosen = [ways for ways in (self.commit, read_from) if ways not in (("two-phase",), ("leader",))]
         return tuple(mode for modes in chosen for mode in modes)
 
     def draw_write(self, stream: Stream) -> dict[str, Any]:
@@ -80,7 +80,7 @@ class Modes(msgspec.Struct, frozen=True):
             locks=stream.choice(self.locks),
             commit=stream.choice(self.commit),
             read_from=stream.choice(
-                [each for each in self.read_from if each != "stale" and not self.has_reader] or ["leader"]
+                [way for way in self.read_from if way != "stale" and not self.has_reader] or ["leader"]
             ),
         )
 
@@ -111,7 +111,7 @@ def require_client_go(options: RunOptions, option: str) -> None:
 def _chosen(library: LibraryFacts | None, name: str, all_of_them: tuple[Any, ...]) -> tuple[Any, ...]:
     if name != MIXED:
         return (_VARIANT_OF.get(name, name),)
-    return tuple(each for each in all_of_them if library is None or not library.lacks(each))
+    return tuple(mode for mode in all_of_them if library is None or not library.lacks(mode))
 
 
 def _without_defaults(**modes: str) -> dict[str, Any]:

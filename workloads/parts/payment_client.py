@@ -79,7 +79,9 @@ class PaymentClient(BankClient):
         if "start" in value:
             await self._read_page(value)
             return
-        keys = [self._layout.keys[each] for each in value["accounts"]] if "accounts" in value else self._layout.keys
+        keys = (
+            [self._layout.keys[account] for account in value["accounts"]] if "accounts" in value else self._layout.keys
+        )
 
         async def get(txn: Txn | Snapshot) -> dict[bytes, bytes]:
             found: dict[bytes, bytes] = {}

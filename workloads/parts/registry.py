@@ -111,7 +111,9 @@ def workload_options(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
 
 def harmless_options(name: str, values: Mapping[str, Any]) -> list[str]:
     """Return the options of a workload that hold no credential, because their values come from its source."""
-    return [each.name for each in declared_options(name) if each.choices or values.get(each.name) == each.default]
+    return [
+        option.name for option in declared_options(name) if option.choices or values.get(option.name) == option.default
+    ]
 
 
 def declared_options(name: str) -> Sequence[WorkloadOption]:
@@ -123,7 +125,7 @@ def options_in_file(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options in a file without those that only other workloads have: one file may serve several."""
     own = {option.name for option in workload_class(name).OPTIONS}
     foreign = [option for option in given if option.replace("-", "_") not in own]
-    others = {each.name for workload in WORKLOADS.values() for each in workload.OPTIONS} if foreign else set()
+    others = {option.name for workload in WORKLOADS.values() for option in workload.OPTIONS} if foreign else set()
     return {
         option: value
         for option, value in given.items()
@@ -205,7 +207,7 @@ def _built_in(name: str) -> type[Workload] | None:
         return None
     module = importlib.import_module(f"{workloads.__name__}.{name.replace('-', '_')}")
     classes = [value for value in vars(module).values() if hasattr(value, "OPTIONS") and hasattr(value, "claim")]
-    return next((each for each in classes if getattr(each, "name", None) == name), None)
+    return next((workload for workload in classes if getattr(workload, "name", None) == name), None)
 
 
 def _installed(name: str) -> type[Workload] | None:
@@ -235,8 +237,8 @@ def _choose(module_name: str, shown: str, class_name: str = "") -> UsageError:
     module = _import(shown, lambda: importlib.import_module(module_name))
     found = [
         f"{module_name}:{name}"
-        for name, each in vars(module).items()
-        if isinstance(each, type) and issubclass(each, TxnWorkload) and each.__module__ == module_name
+        for name, member in vars(module).items()
+        if isinstance(member, type) and issubclass(member, TxnWorkload) and member.__module__ == module_name
     ]
     if not found:
         missing = f"class {class_name!r}" if class_name else "workload"
@@ -271,7 +273,7 @@ def _checked(path: str, found: Any) -> type[Workload]:
         check_class(found, TxnWorkload)
         return found
     needed = ("name", "claim", "OPTIONS", "MINIMUMS", "client", "generator", "checkers")
-    if not isinstance(found, type) or not all(hasattr(found, each) for each in needed):
+    if not isinstance(found, type) or not all(hasattr(found, attribute) for attribute in needed):
         raise UsageError(f"{path} is not a workload: derive it from quorumquake.TxnWorkload")
     return found
 

@@ -50,8 +50,8 @@ class RowCodec(RecordCodec):
         columns = data[len(_HEADER) + _ENDS.size :]
         ends = _ENDS.unpack_from(data, len(_HEADER)) if columns else ()
         numbers = [columns[start:end] for start, end in itertools.pairwise((0, *ends[:-1]))]
-        if numbers and all(len(each) <= 8 for each in numbers):
-            record = AccountRecord(account, *(int.from_bytes(each, "little", signed=True) for each in numbers))
+        if numbers and all(len(number) <= 8 for number in numbers):
+            record = AccountRecord(account, *(int.from_bytes(number, "little", signed=True) for number in numbers))
             if self.encode(record) == data:
                 return record
         raise CorruptRecord(account, data)

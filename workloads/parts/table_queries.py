@@ -55,7 +55,7 @@ class Queries:
         query = Query(draw.choice(kinds), EVERYTHING, cache=draw.chance(*_CACHE_CHANCE), chunks=draw.chance(1, 2))
         if query.kind in ("rows", "sum") and draw.chance(*_BATCH_CHANCE):  # the second half of TiDB's own lookup
             accounts = draw.sample(self._accounts, min(draw.between(2, _SMALL_TASK), len(self._accounts)))
-            return replace(query, ranges=tuple((each, each + 1) for each in sorted(accounts)), batch=True)
+            return replace(query, ranges=tuple((account, account + 1) for account in sorted(accounts)), batch=True)
         ranges = _draw_ranges(draw, self._balances if query.uses_index else self._accounts)
         limit = 0 if query.adds_up else draw.choice(_LIMITS)
         if query.kind == "lookup":  # a store looks up in several rounds only if it scans many entries

@@ -61,7 +61,7 @@ def _gap_before_last_flush(log: Iterable[bytes], until_s: float) -> _Gap | None:
     """Return the last gap between two tasks before the store's last successful flush, if that process had one."""
     gap = before_flush = None
     for line in log:
-        if not any(each in line for each in (_DROPPED, _REGISTERED, _LATE_SCAN, FLUSH_DONE, STARTED)):
+        if not any(sign in line for sign in (_DROPPED, _REGISTERED, _LATE_SCAN, FLUSH_DONE, STARTED)):
             continue
         if (time_s := logged_s(line)) > until_s:
             break
@@ -73,13 +73,13 @@ def _gap_before_last_flush(log: Iterable[bytes], until_s: float) -> _Gap | None:
             if _REGISTERED in line:
                 gap = gap._replace(registered_s=time_s)
             elif borders := _RANGE.search(line):
-                start, end = (decode_key(bytes.fromhex(each.decode())) for each in borders.groups())
+                start, end = (decode_key(bytes.fromhex(border.decode())) for border in borders.groups())
                 gap = gap._replace(scanned=(*gap.scanned, (start, end)))
     return before_flush
 
 
 def _prefix(record: RunRecord) -> bytes:
-    prefixes = (each.prefix for each in BACKUPS.read(record.folder) if isinstance(each, Began))
+    prefixes = (entry.prefix for entry in BACKUPS.read(record.folder) if isinstance(entry, Began))
     return next(prefixes, "").encode("latin-1")
 
 
@@ -88,6 +88,6 @@ def _timestamp_after(record: RunRecord, time_ns: int) -> int:
 
     Faults move the clock of PD, so the physical part of a timestamp does not say when PD gave it out.
     """
-    later = (each.ts for each in BACKUPS.read(record.folder) if isinstance(each, Tick) and each.time_ns > time_ns)
+    later = (entry.ts for entry in BACKUPS.read(record.folder) if isinstance(entry, Tick) and entry.time_ns > time_ns)
     first = next(later, 0)
     return next((ts for ts in later if ts > first), 0)

@@ -68,7 +68,7 @@ class FeedIndex:
         """Return the versions of a key, oldest first. That of the first snapshot has the timestamp 0."""
         later = (Version(self._commits.get(start_ts, 0), value) for start_ts, value in self._values[key].items())
         first = Version(0, self._began.values.get(key, ABSENT))
-        return [first, *sorted(each for each in later if each.commit_ts > self._began.ts)]
+        return [first, *sorted(commit for commit in later if commit.commit_ts > self._began.ts)]
 
     def rows(self, key: str, start_ts: int) -> list[SentRow]:
         """Return the rows that have an old value for a write."""

@@ -78,10 +78,10 @@ def planted(bugs: Iterable[Bug]) -> Iterator[None]:
     """
     with ExitStack() as undo:
         for bug in bugs:
-            for each in bug.replacements:
-                right = vars_of(each.owner)[each.name]
-                undo.callback(_put, each.owner, each.name, right)
-                _put(each.owner, each.name, _wrong_version(right, each.wrong))
+            for replacement in bug.replacements:
+                right = vars_of(replacement.owner)[replacement.name]
+                undo.callback(_put, replacement.owner, replacement.name, right)
+                _put(replacement.owner, replacement.name, _wrong_version(right, replacement.wrong))
         yield
 
 

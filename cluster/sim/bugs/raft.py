@@ -115,7 +115,9 @@ MINORITY_LEADER: Final = Bug(
 def _count_only_who_answers(right: Callable[..., Any], leadership: Leadership) -> list[Progress]:
     del right
     recent = 2 * leadership._raft.config.heartbeat_ns
-    return [each for peer, each in leadership._progress.items() if leadership.lease.answered_within(peer, recent)]
+    return [
+        progress for peer, progress in leadership._progress.items() if leadership.lease.answered_within(peer, recent)
+    ]
 
 
 @MINORITY_LEADER.replaces(Leadership, "_heartbeat_tick")

@@ -115,7 +115,7 @@ SNAPSHOT_ONLY_VALUES: Final = Bug(
 def _drop_other_records(right: Callable[[RegionMachine], RegionSnapshot], machine: RegionMachine) -> RegionSnapshot:
     snapshot = right(machine)
     write = {
-        key: tuple(each for each in records if each.kind in ("put", "delete"))
+        key: tuple(record for record in records if record.kind in ("put", "delete"))
         for key, records in snapshot.data.write.items()
     }
     return replace(snapshot, data=replace(snapshot.data, write=write))

@@ -48,7 +48,7 @@ async def _prewrite_without_one_region(
     shares = await connection.cache.group(committer._to_commit, budget)
     if len(shares) > 1 and connection.stream.chance(1, 32):
         lost = frozenset(shares[-1][1])
-        committer._mutations = {key: each for key, each in committer._mutations.items() if key not in lost}
+        committer._mutations = {key: mutation for key, mutation in committer._mutations.items() if key not in lost}
         committer._to_commit = [key for key in committer._to_commit if key not in lost]
         keys = list(committer._mutations)
     await right(committer, keys, budget)
