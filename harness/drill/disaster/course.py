@@ -22,7 +22,7 @@ from quorumquake.harness.drill.catch_up import lacking_entries
 from quorumquake.harness.drill.disaster.forced import ForcedRecovery, Process, go_process
 from quorumquake.harness.drill.disaster.link import DisasterFaults, Link
 from quorumquake.harness.drill.disaster.options import FLUSH, HEARTBEAT, LINK_DOWN_S, prelude_of
-from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude, reaches
+from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude
 from quorumquake.harness.drill.disaster.restore import Backups
 from quorumquake.harness.drill.disaster.runbook import Abandoned, Runbook
 from quorumquake.harness.drill.recovery import Recovery
@@ -30,12 +30,13 @@ from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.disaster_entries import Recovered, Struck
 from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS, SYNC
 from quorumquake.harness.records.drill.entries import Ended, Entry, Started
-from quorumquake.harness.system.aio import until
+from quorumquake.harness.system.aio import until, until_true
 from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.workloads.payments import Payments
 
 _POLL_S: Final = 1.0  # the timeout for PD's answer about its state, and the pause between reads of its state file
+_LOOK_S: Final = 0.05  # between two looks at the state that the watch has seen
 _AFTER_ASYNC_S: Final = 15.0  # how long the first site serves alone
 _HEARTBEATS: Final = 3  # so many store heartbeats pass until all stores know the state async
 
@@ -140,8 +141,8 @@ class Course:
             stored = partial(self._ruins.stored_state, members_among(self._far)[0])
             if await until(stored, lambda state: state == SYNC, STATE_S, _POLL_S) != SYNC:
                 raise NotApplicable(f"the second site did not hear of the state {SYNC} within {STATE_S:g} s")
-        draw = Streams(self._spec.seed)("prelude")
-        prelude = Prelude(self._cluster, self._link, self._states, keys=self._keys, draw=draw, hold_load=self._hold)
+        draw, keys, player = Streams(self._spec.seed)("prelude"), self._workload.keys(), self.injector.player
+        prelude = Prelude(self._cluster, player, self._link, self._states, keys=keys, draw=draw, hold_load=self._hold)
         moment = []
         for step in prelude_of(self._spec, self._disaster):
             if did := await prelude.carry_out(step):
@@ -185,7 +186,8 @@ class Course:
         except NotApplicable as reason:
             return Ended(clock.now(), self._name, None, str(reason), str(reason))
         ended = await recovery.after(self._name, far, (began, clock.now()), is_last=True)
-        is_back = await reaches(self._states, SYNC, STATE_S)
+        states = self._states
+        is_back = await until_true(lambda: states.sync_state == SYNC, STATE_S, _LOOK_S)
         await self._states.poll_sync(is_last=True)
         why_not = ended.why_unsettled or ("" if is_back else f"PD is in the state {self._states.sync_state}")
         return Ended(clock.now(), self._name, ended.whole, ended.why_not_whole, why_not)

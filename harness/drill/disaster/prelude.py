@@ -1,45 +1,48 @@
-"""Carries out the steps of ``--prelude``, which lead to the moment of a disaster."""
+"""Turns ``--prelude`` into the steps that lead to the moment of a disaster, and gives them to the executor."""
 
 import asyncio
 import contextlib
-import itertools
 from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 from quorumquake.cluster.api.drill import Watch
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.pd.api import PdError, PdRegion
+from quorumquake.cluster.tikv.pd.api import PdError
+from quorumquake.harness.core.op import WAIT_FOR
+from quorumquake.harness.core.planned import Order, PlannedFault, Wait
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill.disaster.link import Link, LinkState
+from quorumquake.harness.drill.player import Player
 from quorumquake.harness.records.drill.disasters import LINKS, PreludeStep
-from quorumquake.harness.system.aio import until_true
+from quorumquake.nemesis.admin_faults import Merge, RegionTransfer, Split
 
 STATE_S: Final = 180.0  # the default wait for a state; PD's own timers need up to two minutes
-_LOOK_S: Final = 0.05
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks
 _AHEAD_S: Final = 45  # longer than a new PD needs to start, and less than TiKV's max-ts-drift-allowance
-_ORDERS: Final = 4  # the requests to PD in one step
-_LINK_WORDS: Final = frozendict({
-    "up": "The link was up",
-    "uneven": "One store had no link",
-    "lag": "The stores were apart",
-    "cut": "The link was down",
-})
-
-
-async def reaches(watch: Watch, state: str, limit_s: float) -> bool:
-    """Wait for a state of DR Auto-Sync, and return whether it came in time."""
-    return await until_true(lambda: watch.sync_state == state, limit_s, _LOOK_S)
+_REGIONS: Final = 4  # that one step changes
+_LINK_WORDS: Final = frozendict(
+    up="The link was up", uneven="One store had no link", lag="The stores were apart", cut="The link was down"
+)
+# For each change of regions: its kind of fault, its plan without the key, and its noun.
+_CHANGES: Final = frozendict(
+    split=(Split.kind, {"behind": True}, "split"),  # a region begins at each key of the workload already
+    merge=(Merge.kind, {}, "merge"),
+    members=(RegionTransfer.kind, {}, "replica move"),
+)
 
 
 class Prelude:
-    """Carries out one step at a time. ``keys`` are the accounts' keys; ``hold_load(True)`` stops the payments."""
+    """Carries out one step at a time. A change of regions or a wait that fails does not end the prelude.
+
+    ``keys`` are those of the workload, one for each region. ``hold_load(True)`` stops the payments.
+    """
 
     def __init__(
         self,
         cluster: TikvCluster,
+        player: Player,
         link: Link,
         states: Watch | None,
         *,
@@ -48,7 +51,7 @@ class Prelude:
         hold_load: Callable[[bool], None],
     ) -> None:
         self._cluster = cluster
-        self._api = cluster.api
+        self._player = player
         self._link = link
         self._states = states
         self._keys = keys
@@ -57,15 +60,15 @@ class Prelude:
 
     async def carry_out(self, step: PreludeStep) -> str:
         """Carry out a step, and say what it did; empty if it was left out. Raises NotApplicable."""
-        states, now = self._states, asyncio.get_running_loop().time
-        if states and step.state == states.sync_state:
+        if self._states and step.state == self._states.sync_state:
             return ""
         did = await self._act(step.action)
-        began = now()
         try:
-            if states and step.state:
-                has_come = await reaches(states, step.state, STATE_S if step.seconds is None else step.seconds)
-                return f"{did} for {now() - began:.0f} s, {'until' if has_come else 'without'} the state {step.state}."
+            if step.state:
+                wait = Wait(step.state, round((STATE_S if step.seconds is None else step.seconds) * SECOND))
+                played = await self._player.play([PlannedFault(0, WAIT_FOR, 0, 0, {}, Order(1, wait=wait))])
+                how = "without" if played.why_failed else "until"
+                return f"{did} for {(played.outcomes[0].ended_at or 0) / SECOND:.0f} s, {how} the state {step.state}."
             seconds = _REST_S if step.seconds is None and step.action == "rest" else step.seconds or 0
             await asyncio.sleep(seconds)
         finally:
@@ -83,16 +86,19 @@ class Prelude:
             return "No payment came"
         if action == "ahead":
             return await self._set_clock_ahead()
-        accepted = 0
-        with contextlib.suppress(PdError):
-            for _ in range(_ORDERS):
-                accepted += await self._order(action, self._draw.choice(self._keys), await self._api.regions())
-        noun = {"members": ("change of members", "changes of members")}.get(action, (action, ""))
-        return f"PD accepted {count(accepted, *noun)}"
+        keys = self._draw.shuffle(range(len(self._keys)))[:_REGIONS]
+        if action == "members" and self._states:  # two sites have no spare store
+            accepted = [await self._demote_far_voter(self._keys[key]) for key in keys]
+            return f"PD accepted {count(sum(accepted), 'change of members', 'changes of members')}"
+        kind, plan, noun = _CHANGES[action]
+        rounds = enumerate(keys, start=1)
+        steps = [PlannedFault(0, kind, 0, 0, {"key": key, **plan}, Order(1, round=number)) for number, key in rounds]
+        played = await self._player.play(steps)
+        return f"PD completed {count(sum(not outcome.why_failed for outcome in played.outcomes), noun)}"
 
     async def _set_clock_ahead(self) -> str:
         """Set the clock of PD's leader ahead. Nothing undoes this, because the disaster destroys that member."""
-        ability, leader = self._cluster.capabilities().get("skew"), await self._api.leader()
+        ability, leader = self._cluster.capabilities().get("skew"), await self._cluster.api.leader()
         if (
             ability
             and ability.available
@@ -102,37 +108,15 @@ class Prelude:
             return f"The clock of PD's leader went {_AHEAD_S} s ahead"
         return "The clock of PD's leader could not be set ahead"
 
-    async def _order(self, action: str, key: bytes, regions: Sequence[PdRegion]) -> bool:
-        """Give PD an order for the region of a key, and do not wait for it. Return whether PD has accepted it."""
-        api = self._api
-        if (region := api.region_among(regions, key)) is None:
-            return False
-        try:
-            if action == "split":
-                await api.split_region(region.id, key)
-            elif action == "merge":
-                before = {later.id: earlier for earlier, later in itertools.pairwise(regions)}
-                await api.merge(region.id, before.get(region.id, region).id)
-            else:
-                await self._change_members(region)
-        except PdError:
-            return False
-        return True
-
-    async def _change_members(self, region: PdRegion) -> None:
-        """Move a follower to a store without a replica. In two sites, let a follower and a learner swap their roles."""
-        stores = await self._api.stores()
-        followers = [store for store in region.voters if store != region.leader]
-        if self._states is None:
-            spare = [store.id for store in stores if store.id not in region.stores]
-            if not spare or not followers:
-                raise PdError("no store is free")
-            await self._api.transfer_peer(region.id, self._draw.choice(followers), self._draw.choice(spare))
-            return
-        far = [store.id for store in stores if self._cluster.servers.name_at(store.address) in self._link.far]
-        learners = [store for store in far if store not in region.voters]
-        if not learners or len(learners) == len(far):
-            raise PdError("the second site has no learner")
-        demoted = next(store for store in far if store in region.voters)
-        roles = {store: "follower" if store in far else "voter" for store in region.stores}
-        await self._api.place_region(region.id, roles | {demoted: "learner"})
+    async def _demote_far_voter(self, key: bytes) -> bool:
+        """Let a follower and a learner of the second site swap their roles. Return whether PD has accepted that."""
+        api, servers = self._cluster.api, self._cluster.servers
+        with contextlib.suppress(PdError):
+            region = api.region_among(await api.regions(), key)
+            far = [store.id for store in await api.stores() if servers.name_at(store.address) in self._link.far]
+            voters = [store for store in far if region and store in region.voters]
+            if region and 0 < len(voters) < len(far):
+                roles = {store: "follower" if store in far else "voter" for store in region.stores}
+                await api.place_region(region.id, roles | {voters[0]: "learner"})
+                return True
+        return False

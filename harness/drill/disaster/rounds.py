@@ -18,7 +18,7 @@ from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.sort import Offer, Turn, leaves_load_open
 from quorumquake.harness.explore.rounds.tally import Recipe
-from quorumquake.harness.records.drill.disasters import DISASTERS, LINKS, ORDERS, SYNC, Disaster
+from quorumquake.harness.records.drill.disasters import DISASTERS, LINKS, REGION_CHANGES, SYNC, Disaster
 from quorumquake.harness.run.plan import Plan, spec_of
 from quorumquake.workloads.payments import Payments
 
@@ -122,7 +122,7 @@ def draw_prelude(stream: Stream, disaster: Disaster) -> Iterator[str]:
             yield f"{link}:{state}:{_STATE_S}s"
             if state == "async":  # so that payments succeed without the second site
                 yield f"{link}:{stream.choice(_SHORT_S[1:])}s"
-        elif (action := stream.choice((*LINKS, *ORDERS, "rest"))) == "rest":
+        elif (action := stream.choice((*LINKS, *REGION_CHANGES, "rest"))) == "rest":
             yield action
         else:
             yield f"{action}:{stream.choice(_SHORT_S)}s"

@@ -67,8 +67,8 @@ def disaster_among(failures: Iterable[str] | None) -> Disaster | None:
 
 
 LINKS: Final = ("up", "uneven", "lag", "cut")
-ORDERS: Final = ("split", "merge", "members")
-ACTIONS: Final = (*LINKS, *ORDERS, "rest", "ahead")
+REGION_CHANGES: Final = ("split", "merge", "members")
+ACTIONS: Final = (*LINKS, *REGION_CHANGES, "rest", "ahead")
 _TOO_LONG_NS: Final = 1000 * SECOND  # for the wait of a step
 _STEP: Final = re.compile(rf"({'|'.join(ACTIONS)})(?::({'|'.join(STATES)}))?(?::(\d[^:]*[a-z]))?")
 
