@@ -108,6 +108,7 @@ class RunTrial(Trial):
             harness_limit=harness_limit(self.spec, timing),
             known=results.known,
             assumed=results.assumptions(),
+            permitted_loss=results.permitted_loss() if results.valid is True else "",
             reach=results.reach,
             left_out=results.left_out,
             info_errors=_info_errors(finished),

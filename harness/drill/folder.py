@@ -135,6 +135,7 @@ def _stored_outcome(run: RunFolder) -> RunOutcome | None:
         anomalies=results.anomaly_names(),
         known=results.known,
         assumed=results.assumptions(),
+        permitted_loss=results.permitted_loss() if results.valid is True else "",
         reported=reported_findings(results),
         warnings=[
             *([RunWarning("warning", lost)] if (lost := unverifiable(run, results)) else []),

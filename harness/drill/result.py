@@ -62,6 +62,7 @@ def repeat_of(seed: int, outcome: RunOutcome, folder: Path) -> Repeat:
         took_s=outcome.took_s,
         assumed=[*outcome.assumed, *([f"apart from what is known: {known}"] if known else [])],
         crowding=outcome.crowding or "",
+        permitted_loss=outcome.permitted_loss,
     )
 
 

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from quorumquake.checkers.drill.service import has_failures
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.records.losses import is_permitted_loss
 from quorumquake.reports.drill.result import DrillResult, Repeat
 from quorumquake.reports.drill.summary import known_losses
 
@@ -36,7 +35,7 @@ def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool
     else:
         words = _of_runs([repeat for repeat in drill.repeats if repeat.code == of_runs], len(drill.repeats), where)
     first, *others = (run for repeat in drill.repeats for run in repeat.runs)
-    names_loss = not others and words == first.headline and any(map(is_permitted_loss, first.assumed))
+    names_loss = not others and words == first.headline and first.permitted_loss
     return code, "; ".join(filter(None, (words, "" if names_loss else loss_phrase(drill.repeats))))
 
 
@@ -76,7 +75,8 @@ def _are_losses_permitted(repeat: Repeat) -> bool:
     """Return whether each loss of a repeat comes from a disaster, and the disaster's run judged it permitted."""
     rows = repeat.table.rows if repeat.table else []
     losses = [row.lost.count for row in rows if row.lost and row.lost.count]
-    return sum(losses) == known_losses([repeat]).count and len(losses) <= sum(map(is_permitted_loss, repeat.assumed))
+    permitted = [run for run in repeat.runs if run.permitted_loss]
+    return sum(losses) == known_losses([repeat]).count and len(losses) <= len(permitted)
 
 
 def _achieved(drill: DrillResult) -> str:
@@ -89,9 +89,8 @@ def _achieved(drill: DrillResult) -> str:
         loss_phrase(repeats) or ("nothing lost" if is_audited else "losses unknown"),
         *([f"{count(len(drill.limits), 'limit')} kept"] if drill.limits else []),
     ]
-    assumed = (
-        phrase for repeat in repeats for phrase in repeat.assumed if not is_permitted_loss(phrase)
-    )  # named above
+    named_above = {run.permitted_loss for repeat in repeats for run in repeat.runs}
+    assumed = (phrase for repeat in repeats for phrase in repeat.assumed if phrase not in named_above)
     remarks = [*_failures_of_baseline(repeats), *assumed]
     remarks += [f"not run: {', '.join(skipped)}"] if skipped else []
     return "; ".join([", ".join(phrases), *dict.fromkeys(remarks)])

@@ -7,7 +7,6 @@ import msgspec
 
 from quorumquake.harness.core.text import count
 
-PERMITTED: Final = ", which TiKV permits after this disaster"
 # With one of these anomalies, a loss has broken a promise.
 FORBIDDEN_LOSSES: Final = frozenset(("lost-in-sync", "wrong-recovery-point", "lost-transfer", "half-transfer"))
 
@@ -45,8 +44,3 @@ def loss_words(audit: Mapping[str, Any], drill: Mapping[str, Any]) -> str:
     torn = sum(row.aftermath.torn.count for row in table.rows if row.aftermath and row.aftermath.torn)
     phrases = [f"{count(found.lost, 'acknowledged transfer')} worth {found.lost_money:,} lost"] if found.lost else []
     return " and ".join([*phrases, *([f"{count(torn, 'transfer')} torn"] if torn else [])])
-
-
-def is_permitted_loss(assumption: str) -> bool:
-    """Return whether one of ``Results.assumptions`` is the permitted loss of its run."""
-    return assumption.endswith(PERMITTED)

@@ -14,7 +14,7 @@ from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.verdict import Incident, Loss, Validity, Verdict
 from quorumquake.harness.records.advisory import Advisory
 from quorumquake.harness.records.leaks import Leaks
-from quorumquake.harness.records.losses import FORBIDDEN_LOSSES, PERMITTED, loss_words
+from quorumquake.harness.records.losses import FORBIDDEN_LOSSES, loss_words
 from quorumquake.harness.records.reach import Reach
 from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.records.terms import Terms
@@ -225,7 +225,8 @@ class Results(msgspec.Struct):
         """Return ``lost_in_disaster`` with the remark that TiKV permits it; empty if the loss broke a promise."""
         names = {*self.counts(), *(anomaly.name for anomaly in self.accepted())}
         lost = self.lost_in_disaster()
-        return lost + PERMITTED if lost and names.isdisjoint(FORBIDDEN_LOSSES) else ""
+        is_permitted = lost and names.isdisjoint(FORBIDDEN_LOSSES)
+        return f"{lost}, which TiKV permits after this disaster" if is_permitted else ""
 
     def doubts(self) -> tuple[str, ...]:
         """Return the values of ``Doubt`` of the unknown verdicts."""

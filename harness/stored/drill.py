@@ -20,4 +20,19 @@ def _remove_credentials(drill: Content) -> None:
     drill["settings"] = public_options(drill.get("settings", {}))
 
 
-DRILL_FILE: Final = Format("the result of a drill", Step(1, _add_parts, unless="parts"), Step(2, _remove_credentials))
+def _mark_permitted_losses(drill: Content) -> None:
+    """Up to 0.7.0, only its words marked a permitted loss. A repeat also has the phrases of its further runs."""
+    for repeat in drill.get("repeats", ()):
+        taken = []
+        for run in (*repeat.get("further", ()), repeat):
+            losses = [phrase for phrase in run.get("assumed", ()) if phrase.endswith("permits after this disaster")]
+            own = [phrase for phrase in losses if run is not repeat or phrase not in taken]
+            taken.append(run.setdefault("permitted_loss", own[0] if own else ""))
+
+
+DRILL_FILE: Final = Format(
+    "the result of a drill",
+    Step(1, _add_parts, unless="parts"),
+    Step(2, _remove_credentials),
+    Step(3, _mark_permitted_losses),
+)

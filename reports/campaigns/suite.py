@@ -13,7 +13,6 @@ from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count
-from quorumquake.harness.records.losses import is_permitted_loss
 from quorumquake.reports.campaigns.cases import cases_of
 from quorumquake.reports.campaigns.conclusion import Conclusion
 from quorumquake.reports.campaigns.findings import finding_notes, known_notes
@@ -89,7 +88,7 @@ class SuiteResult:
         runs = self.runs.values()
         found = [finding.name for run in runs if run.verdict == "anomaly" for finding in run.findings]
         clauses = dict.fromkeys(filter(None, (conclusion.clause() for conclusion in self.conclusions.values())))
-        losses = sum(any(map(is_permitted_loss, run.assumed)) for run in runs)
+        losses = sum(bool(run.permitted_loss) for run in runs)
         return "; ".join([runs_headline([run.verdict for run in runs], found), *clauses]) + losses_words(losses)
 
     def entries(self) -> list[dict[str, Any]]:
@@ -139,8 +138,9 @@ def _limit_notes(bad: Mapping[str, RunOutcome], limits: Sequence[LimitOutcome]) 
 
 
 def _caveats(outcomes: Sequence[RunOutcome]) -> Iterator[Note]:
+    losses = {outcome.permitted_loss for outcome in outcomes}
     for phrase, runs in Counter(phrase for outcome in outcomes for phrase in outcome.assumed).items():
-        yield Note("lost" if is_permitted_loss(phrase) else "assumed", f"in {count(runs, 'valid run')}: {phrase}")
+        yield Note("lost" if phrase in losses else "assumed", f"in {count(runs, 'valid run')}: {phrase}")
     yield from known_notes(known_in(outcomes), "run")
     for warning in warnings_in(outcomes):
         yield Note(warning.name, warning.text, lines=3)

@@ -67,6 +67,7 @@ class RunOutcome(msgspec.Struct):
         broken_limits: the limits that a valid run has broken, each in a sentence.
         known: the entries of ``--known``, with the anomalies of this run that they describe.
         assumed: what a valid verdict assumes or leaves unchecked. The headline names it, too.
+        permitted_loss: the phrase among ``assumed`` on what a disaster has lost; empty if there is none.
         info_errors: how many operations of unknown outcome ended with each error.
         reach: what the servers did during the run.
         left_out: the nemeses of ``all`` for which the run had no time.
@@ -106,6 +107,7 @@ class RunOutcome(msgspec.Struct):
     bases: dict[str, Basis] = {}
     harness_limit: str = ""
     planted: str | msgspec.UnsetType = msgspec.UNSET
+    permitted_loss: str = ""
 
     @property
     def verdict(self) -> str:

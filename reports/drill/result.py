@@ -74,6 +74,7 @@ class Repeat(msgspec.Struct, frozen=True):
         table: None if the run ended without one.
         warnings: whatever else qualifies the verdict, each as a sentence.
         assumed: what a valid verdict assumes or leaves unchecked, each as a phrase. The headline names it.
+        permitted_loss: the phrase among ``assumed`` on what this run's disaster has lost; empty if there is none.
         further: the other runs of this seed.
         crowding: how others crowded the machine during one of its runs; empty if they did not.
         calm_rows: the failures whose own run was not crowded, although another run of this seed was.
@@ -93,6 +94,7 @@ class Repeat(msgspec.Struct, frozen=True):
     further: list[Repeat] = []
     crowding: str = ""
     calm_rows: list[str] = []
+    permitted_loss: str = ""
 
     @property
     def runs(self) -> list[Repeat]:

@@ -87,6 +87,13 @@ def test_a_report_leaves_older_results_as_they_are(files):
     assert folder.results.read_text() == before
 
 
+def test_each_run_of_an_older_drill_gets_its_own_permitted_loss():
+    one, two = (f"{number} transfers lost, which TiKV permits after this disaster" for number in (1, 2))
+    repeats = [{"assumed": [two, one], "further": [{"assumed": [two]}]}, {"assumed": ["no final read"]}]
+    first, second = DRILL_FILE.upgrade({"repeats": repeats})["repeats"]
+    assert [run["permitted_loss"] for run in (first, *first["further"], second)] == [one, two, ""]
+
+
 def test_older_sentences_become_fields(read):
     verdict = {"checker": "coverage", "valid": "unknown", "note": "9 successful operations in the main phase"}
     content = {"failure": "the run gave up its final reads after 9 s", "verdicts": [verdict]}

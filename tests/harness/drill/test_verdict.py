@@ -11,7 +11,6 @@ from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.parts import joined
 from quorumquake.harness.drill.plan import as_outcome
 from quorumquake.harness.records.drill.table import Down, Seconds, Service
-from quorumquake.harness.records.losses import PERMITTED
 from tests.harness.drill.cases import SKIPPED, SPOILT, drill, repeat, row
 from tests.support.suites import runs_junit
 
@@ -183,6 +182,6 @@ def test_payments_that_the_harness_began_late_break_no_limit_of_theirs():
 
 def test_a_loss_is_called_permitted_once_and_only_if_its_run_says_so():
     accepted = repeat(row("majority-lost", lost=30), lost=30)
-    permitted = drill(replace(accepted, assumed=[f"30 acknowledged transfers lost{PERMITTED}"]))
+    permitted = drill(replace(accepted, assumed=["30 lost"], permitted_loss="30 lost"))
     assert (permitted.code, permitted.headline.count("30"), permitted.headline.count("permits")) == (0, 1, 1)
     assert "permits" not in drill(accepted).headline

@@ -88,7 +88,7 @@ def test_every_screen_and_page_of_a_valid_run_names_its_permitted_loss(flashback
 def test_the_outputs_on_many_runs_name_a_permitted_loss(tmp_path, monkeypatch):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
-    outcomes = {"seed 1": RunOutcome(ExitCode.VALID, "", headline(LOSSY), "", assumed=LOSSY.assumptions())}
+    outcomes = {"seed 1": RunOutcome(ExitCode.VALID, "", headline(LOSSY), "", assumed=[LOSS], permitted_loss=LOSS)}
     annotate_github(outcomes)
     assert LOSS in runs_junit(outcomes).decode()
     screens = runs_screen(outcomes, "payments"), runs_details(outcomes)
