@@ -1,10 +1,8 @@
 """Carries out a list of named trials, several at a time, and says what they test."""
 
-import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Executor
-from pathlib import Path
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
@@ -14,12 +12,9 @@ from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorke
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.slot import Slot
-from quorumquake.reports.campaigns.suite import SuiteResult, suite_document
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.document.publish import write_files
 from quorumquake.reports.terminal.console import say, say_notes
 from quorumquake.reports.words.run_facts import planted_bug, planted_words
 from quorumquake.reports.words.verdicts import tested_cluster
@@ -129,19 +124,3 @@ def cluster_words(specs: Sequence[RunSpec]) -> str:
         tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
         words += f" ({docker.kv_image} and {docker.pd_image} at {tags})"
     return words and words + planted_words(planted_bug(spec.bug, spec.workload_options) for spec in specs)
-
-
-def write_for_ci(
-    outcomes: Mapping[str, RunOutcome],
-    junit_file: Path | None,
-    code: ExitCode,
-    tested: str = "",
-    *,
-    markdown_file: Path | None = None,
-    headline: str = "",
-) -> ExitCode:
-    """Write the files of a command that prints its own screen. Return ``code``, or at least ENVIRONMENT."""
-    announce_broken_limits(limit for outcome in outcomes.values() for limit in outcome.broken_limits)
-    document = suite_document(SuiteResult(outcomes, tested))
-    document = dataclasses.replace(document, code=code, headline=headline or document.headline)
-    return write_files(document, junit=junit_file, markdown=markdown_file)

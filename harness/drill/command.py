@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.campaigns.batch import announce_notes, run_trials, tested_words, write_for_ci
+from quorumquake.harness.campaigns.batch import announce_notes, run_trials, tested_words
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.check.stored_run import read_results
@@ -20,16 +20,16 @@ from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.nemesis.drill import expected_words
 from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.document.screen import screen_text
-from quorumquake.reports.drill.comparison import comparison_document
-from quorumquake.reports.drill.in_suite import DrillConclusion, SidesConclusion
-from quorumquake.reports.drill.views import drill_document
+from quorumquake.reports.document.publish import publish
+from quorumquake.reports.drill.in_suite import SidesConclusion, command_document
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.progress import LiveLine
 from quorumquake.reports.words.verdicts import tested_cluster
@@ -78,21 +78,11 @@ def drill(
         side.open_folder()
     outcomes = _simulate(sides) if parts[0].simulated else _run_in_turn(sides)
     entries = conclude_drills(sides, outcomes)
-    *of_sides, last = entries.values()
-    code = write_for_ci(outcomes | entries, junit_file, last.code, tested_words(parts), markdown_file=markdown)
-    if not as_text:
-        show(as_json(last.comparison if isinstance(last, SidesConclusion) else last.drill))
-        return code
-    for name, entry in zip("AB", of_sides, strict=False):
-        if isinstance(entry, DrillConclusion) and (
-            entry.code not in (ExitCode.VALID, ExitCode.INTERRUPTED) or entry.drill.limits
-        ):
-            show(f"side {name}:\n{screen_text(drill_document(entry.drill))}\n")
-    if isinstance(last, SidesConclusion):
-        show(screen_text(comparison_document(last.comparison)))
-    else:
-        show(screen_text(drill_document(last.drill)))
-    return code
+    announce_broken_limits(limit for entry in entries.values() for limit in entry.broken_limits)
+    *_, last = entries.values()
+    result = last.comparison if isinstance(last, SidesConclusion) else last.drill
+    document = command_document(entries, SuiteResult(outcomes, tested_words(parts)))
+    return publish(document, json=None if as_text else result, junit=junit_file, markdown=markdown)
 
 
 def _announce(sides: Sequence[PlannedDrill], plans: Sequence[Plan]) -> None:

@@ -1,11 +1,15 @@
 """A drill, and the comparison of two drills, as conclusions of a suite."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import upper_first
+from quorumquake.reports.campaigns.cases import cases_of
 from quorumquake.reports.campaigns.conclusion import Conclusion
-from quorumquake.reports.document.model import Block, Case, Command, Document, Section
+from quorumquake.reports.campaigns.suite import SuiteResult, suite_document
+from quorumquake.reports.document.model import Block, Case, Command, Document, Level, Section
 from quorumquake.reports.drill.cases import comparison_cases, drill_cases
 from quorumquake.reports.drill.comparison import comparison_document
 from quorumquake.reports.drill.result import DrillComparison, DrillResult
@@ -19,13 +23,17 @@ class DrillConclusion(Conclusion, kw_only=True):
 
     drill: DrillResult
 
+    def document(self) -> Document:
+        """Return the document of the drill."""
+        return drill_document(self.drill)
+
     def clause(self) -> str:
         """Name a verdict that no run of the drill has."""
         return _CLAUSES.get(self.verdict, "")
 
     def blocks(self, name: str) -> Sequence[Block]:
         """Return a section with the table."""
-        return [_section(name, drill_document(self.drill))]
+        return [_section(name, self.document())]
 
     def cases(self, name: str) -> Sequence[Case]:
         """Return a test for each row."""
@@ -37,18 +45,39 @@ class SidesConclusion(Conclusion, kw_only=True):
 
     comparison: DrillComparison
 
+    def document(self) -> Document:
+        """Return the document of the comparison."""
+        return comparison_document(self.comparison)
+
     def clause(self) -> str:
         """Return the first clause of the comparison's headline."""
         return self.headline.removeprefix("Unknown: ").partition("; ")[0]
 
     def blocks(self, name: str) -> Sequence[Block]:
         """Return a section with each figure of both sides."""
-        return [_section(name, comparison_document(self.comparison))]
+        return [_section(name, self.document())]
 
     def cases(self, name: str) -> Sequence[Case]:
         """Return a test for each compared row."""
         return comparison_cases(name, self.comparison)
 
 
-def _section(name: str, document: Document) -> Section:
-    return Section(f"{upper_first(name)}: {document.headline}", [*document.blocks, Command("report", document.report)])
+def command_document(entries: Mapping[str, DrillConclusion | SidesConclusion], runs: SuiteResult) -> Document:
+    """Return the document of ``quorumquake drill``: that of the last entry, with the sides and the runs.
+
+    The screen shows a side only if it has limits or is not valid.
+    """
+    *sides, (_, last) = entries.items()
+    document = last.document()
+    blocks = list(document.blocks)
+    for name, side in sides:
+        has_limits = isinstance(side, DrillConclusion) and side.drill.limits
+        is_notable = has_limits or side.code not in (ExitCode.VALID, ExitCode.INTERRUPTED)
+        blocks.append(_section(name, side.document(), Level.SCREEN if is_notable else Level.SUMMARY))
+    blocks.append(Section(upper_first(runs.headline), suite_document(runs).blocks, level=Level.SUMMARY))
+    return replace(document, blocks=blocks, cases=cases_of({**runs.outcomes, **entries}))
+
+
+def _section(name: str, document: Document, level: Level = Level.SCREEN) -> Section:
+    blocks = [*document.blocks, Command("report", document.report)]
+    return Section(f"{upper_first(name)}: {document.headline}", blocks, level=level)
