@@ -37,7 +37,7 @@ def _case_of(name: str, outcome: RunOutcome) -> Case:
 def search_case(name: str, code: ExitCode, message: str, *details: str) -> Case:
     """Return the test for a finding or a search that has this exit code."""
     if code == ExitCode.VALID:
-        return Case(name, output=[message])
+        return Case(name)
     state = "failure" if code == ExitCode.ANOMALY else "error"
     return Case(name, state, verdict_of(code), message, details=[line for line in details if line])
 

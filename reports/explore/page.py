@@ -61,8 +61,13 @@ def finding_sections(
         yield Section(title, blocks, anchor=f"finding-{number}", gist=gist, level=Level.SUMMARY)
 
 
-def explore_cases(findings: Sequence[ListedFinding], code: ExitCode, headline: str) -> list[Case]:
-    """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
+def explore_cases(
+    findings: Sequence[ListedFinding], code: ExitCode, headline: str, caveats: Sequence[str] = ()
+) -> list[Case]:
+    """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself.
+
+    ``caveats`` say what a valid verdict leaves unchecked.
+    """
     failing = [
         listed
         for listed in new_first(findings)
@@ -71,7 +76,8 @@ def explore_cases(findings: Sequence[ListedFinding], code: ExitCode, headline: s
         and (listed.code != ExitCode.UNKNOWN or code == ExitCode.UNKNOWN)  # a search may pass with a few unknown trials
     ]
     cases = {case.name: case for case in map(_case_of_finding, failing)}
-    return [*cases.values(), search_case("explore", own_code(code, [listed.code for listed in failing]), headline)]
+    search = search_case("explore", own_code(code, [listed.code for listed in failing]), headline)
+    return [*cases.values(), replace(search, output=caveats)]
 
 
 def _case_of_finding(listed: ListedFinding) -> Case:

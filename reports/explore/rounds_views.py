@@ -68,20 +68,21 @@ def rounds_document(summary: RoundsSummary) -> Document:
     """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
     headline, findings, code = _headline(summary), rounds_findings(summary), summary.exit_code
     remarks = {finding.listed().finding.key: _remarks(finding) for finding in summary.findings}
-    for entry in summary.known:
+    for entry in filter(lambda entry: entry.covers, summary.known):
         remarks[_accepted(entry).finding.key] = [Fact("accepted", entry.words(summary.rounds))]
     changed = summary.changed_lines
+    caveats = [NOT_MEASURED] if changed and changed.is_unmeasured else []
     blocks = [
         *finding_blocks(findings, code),
         *known_notes(summary.known, "round"),
         *_time_limit_notes(summary),
-        *finding_sections(findings, summary.folder, remarks),
         Fact("tested", summary.tested),
         *_effort(summary),
         *(changed_blocks(changed) if changed else ()),
         *_untested(summary),
         Command("lcov", summary.lcov, file_link(LCOV), level=Level.DETAILS),
         Command("continue", command_text("explore", "--resume", summary.folder)),
+        *finding_sections(findings, summary.folder, remarks),
         *([changed_section(changed)] if changed else ()),
         *progress_sections(summary.progress),
     ]
@@ -89,7 +90,7 @@ def rounds_document(summary: RoundsSummary) -> Document:
         headline,
         code,
         blocks,
-        cases=[*explore_cases(findings, code, headline), *known_cases(summary.known, summary.rounds)],
+        cases=[*explore_cases(findings, code, headline, caveats), *known_cases(summary.known, summary.rounds)],
         about=["explore", f"seed {summary.seed}"],
         footer=REST_WITHOUT_REPORT,
         bugs=[row.finding.recognised for row in findings],

@@ -65,12 +65,12 @@ def simulated_document(summary: SearchSummary, code: ExitCode) -> Document:
     blocks = [
         *finding_blocks(findings, code),
         Note("planted bug", summary.planted and f"{summary.planted}. {_PLANTED}", level=Level.SUMMARY),
-        *finding_sections(findings, summary.folder, remarks),
         Fact("tested", f"{summary.workload}, seed {summary.seed}, on {summary.cluster_words}"),
         *_effort(summary),
         Fact("not tested", f"a real TiKV; `{SEARCH_OF_TIKV}` searches one"),
         Fact("not seen", first_names([state for state in STATES if state not in summary.reached])),
         Command("continue", summary.folder and command_text("explore", "--resume", summary.folder)),
+        *finding_sections(findings, summary.folder, remarks),
         Section("Rare states", [Table(["state", "runs"], states, figures=[1])], anchor="states", level=Level.DETAILS),
     ]
     return Document(

@@ -73,9 +73,9 @@ def fuzz_document(result: FuzzResult, *, can_resume: bool = False) -> Document:
         *(Note("warning", warning) for warning in result.warnings),
         Note("warning", first_names(unverified, "no fault was verified of ")),
         *(Note("crash", crash.sentence, level=Level.SUMMARY) for crash in result.loose_crashes()),
-        *(_section(result, finding) for finding in _new_first(result)),
         *_facts(result),
         Command("continue", _resume_command(result) if can_resume else ""),
+        *(_section(result, finding) for finding in _new_first(result)),
         Section("Steps that succeeded", steps, anchor="steps", gist="by kind", fold="closed", level=Level.PAGE),
     ]
     return Document(
