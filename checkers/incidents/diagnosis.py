@@ -208,6 +208,7 @@ class _Diagnosis:
             proof=proof,
             count=len(group.cases),
             lost=sum(case.lost for case in cases),
+            named=narrator.named_stores(group) or UNSET,
         )
 
     def _general(self, explained: set[str]) -> Iterator[Incident]:

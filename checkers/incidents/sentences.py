@@ -19,6 +19,7 @@ from quorumquake.checkers.incidents.versions import Key, TracedVersions
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count, duration, listed, printable, upper_first
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.core.verdict import NamedStores
 from quorumquake.harness.history.faults import InjectedFault
 
 _NAMED: Final = 6  # keys or accounts
@@ -63,7 +64,18 @@ class IncidentNarrator:
     def sentences(self, group: SymptomGroup) -> list[str]:
         """Describe a group of cases: return the main sentence, followed by sentences with details."""
         tell = {STALE_READS: self._stale, TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
-        found = (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases)
+        return self._completed(group, (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases))
+
+    def named_stores(self, group: SymptomGroup) -> NamedStores | None:
+        """Return the stores that the main sentence on stale reads names; None if it names none."""
+        stores, are_suspects = self._stores_to_name(group.cases) if group.kind == STALE_READS else ([], False)
+        if not stores:
+            return None
+        main = f"{self._reads(group.cases)} returned {self._outdated(group.cases)}"
+        return NamedStores(stores, are_suspects, self._completed(group, [main])[0])
+
+    def _completed(self, group: SymptomGroup, found: list[str]) -> list[str]:
+        """Add the cause and the consequence of a group to its phrases, and make sentences of them."""
         if group.kind == LOST_UPDATE and group.cases[0].lost:
             most = "" if all(case.raced for case in group.cases) else "in most cases, "
             found[0] += f": {most}concurrent transactions updated the same version"
@@ -119,18 +131,30 @@ class IncidentNarrator:
             return f"a value {duration(age)} out of date" if age >= MILLISECOND else "an outdated value"
         return f"values up to {duration(age)} out of date" if age >= MILLISECOND else "outdated values"
 
+    def _reads(self, cases: Sequence[SymptomCase]) -> str:
+        return f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
+
+    def _stores_to_name(self, cases: Sequence[SymptomCase]) -> tuple[list[str], bool]:
+        """Return the few stores that answered all stale reads and False, or else their only suspect and True."""
+        stores = stores_of(cases)
+        if len(stores) <= _STORES and all(map(_answered, cases)):
+            return sorted(stores), False
+        suspects = self._suspects(cases, [case for case in cases if case.txn.stores])
+        return (suspects, True) if len(suspects) == 1 and stores.keys() <= set(suspects) else ([], False)
+
     def _stale(self, cases: Sequence[SymptomCase]) -> list[str]:
-        reads = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
+        reads = self._reads(cases)
         values = self._outdated(cases)
         stores = stores_of(cases)
         keys = self._keys("This concerns", cases)
-        if len(stores) <= _STORES and all(map(_answered, cases)):
-            who = listed([printable(store, 40) for store in sorted(stores)])
+        blamed, are_suspects = self._stores_to_name(cases)
+        if blamed and not are_suspects:
+            who = listed([printable(store, 40) for store in blamed])
             cut = " while it was cut off" if len(stores) == 1 and self._was_cut_off(*stores, cases=cases) else ""
             return [f"{who} answered {reads} with {values}{cut}", keys]
         named = [case for case in cases if case.txn.stores]
         suspects = self._suspects(cases, named)
-        if len(suspects) == 1 and stores.keys() <= set(suspects):
+        if are_suspects:
             which = f"all {len(named):,} that name their stores" if len(named) > 1 else "the one that names its stores"
             if len(named) == len(cases):
                 which = "each" if len(cases) > 1 else "it"

@@ -32,6 +32,18 @@ class Doubt(StrEnum):
     NOT_READ_BACK = "not-read-back"  # no client read a commit again; the verdict stays valid
 
 
+class NamedStores(msgspec.Struct, frozen=True):
+    """The stores that the sentence of an incident names, and that sentence without them.
+
+    Attributes:
+        are_suspects: they only took part in the stale reads; otherwise they answered them.
+    """
+
+    stores: list[str]
+    are_suspects: bool
+    sentence_without: str
+
+
 class Incident(msgspec.Struct, frozen=True):
     """What happened, as the simplest statement that the history proves. It never changes a verdict.
 
@@ -51,6 +63,7 @@ class Incident(msgspec.Struct, frozen=True):
         count: how many operations the sentence counts; None if it only describes an anomaly.
         epoch: as in ``Anomaly``.
         lost: how many acknowledged operations the sentence calls lost.
+        named: set if the sentence blames stores for stale reads.
     """
 
     kind: str
@@ -66,6 +79,7 @@ class Incident(msgspec.Struct, frozen=True):
     count: int | None = None
     epoch: int | msgspec.UnsetType = msgspec.UNSET
     lost: int = 0
+    named: NamedStores | msgspec.UnsetType = msgspec.UNSET
 
 
 class Loss(msgspec.Struct, frozen=True):

@@ -10,7 +10,7 @@ from quorumquake.harness.core.credentials import without_queries
 from quorumquake.harness.records.drill.table import DRILL_CHECKER
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format, Step
-from quorumquake.harness.stored.sentences import doubts_in, facts_of_anomaly
+from quorumquake.harness.stored.sentences import doubts_in, facts_of_anomaly, stores_named_in
 
 _FAILURE_KINDS: Final = frozendict({
     "the run ended before its time limit": "early-stop",
@@ -55,7 +55,7 @@ def _flag_slow_harness(results: Content) -> None:
 
 
 def _classify_sentences(results: Content) -> None:
-    """In releases up to 0.7.0, only sentences named the kind of a failure, a changed history and a verdict's doubts."""
+    """In releases up to 0.7.0, some facts of the run, its verdicts and its incidents were only in their sentences."""
     for start, kind in _FAILURE_KINDS.items():
         if results.get("failure", "").startswith(start):
             results.setdefault("failure_kind", kind)
@@ -63,6 +63,9 @@ def _classify_sentences(results: Content) -> None:
         results["history_changed"] = True
     for verdict in results.get("verdicts", ()):
         verdict.setdefault("doubts", doubts_in(verdict.get("note", "")))
+    for incident in results.get("incidents", ()):
+        if incident["kind"] == "stale-reads" and (named := stores_named_in(incident["sentence"])):
+            incident.setdefault("named", named)
 
 
 RESULTS_FILE: Final = Format(

@@ -6,7 +6,7 @@ with today's wording. They recover only what reports and searches read; a check 
 
 import re
 from collections.abc import Collection
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -14,6 +14,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import CRASHES
 from quorumquake.harness.core.known import quoted_line
 from quorumquake.harness.core.panics import panic_signature
+from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.core.verdict import Doubt
 from quorumquake.harness.stored.formats import Content
 
@@ -91,3 +92,13 @@ def doubts_in(note: str) -> list[str]:
         "no commit was read back": Doubt.NOT_READ_BACK,
     }
     return [doubt.value for phrase, doubt in phrases.items() if phrase in note]
+
+
+def stores_named_in(sentence: str) -> dict[str, Any] | None:
+    """Return the fields of ``NamedStores`` from the sentence of an incident of a release up to 0.7.0."""
+    if suspect := re.search(r"; (\S+) took part in [^;.]*", sentence):
+        return {"stores": [suspect[1]], "are_suspects": True, "sentence_without": sentence.replace(suspect[0], "")}
+    if answered := re.fullmatch(r"(.+) answered (.+) with (.+?)(?: while it was cut off)?\.", sentence):
+        without = upper_first(f"{answered[2]} returned {answered[3]}.")
+        return {"stores": re.split(", | and ", answered[1]), "are_suspects": False, "sentence_without": without}
+    return None

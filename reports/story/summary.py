@@ -1,12 +1,10 @@
 """The place of a story in a report, and its short form for the terminal."""
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.core.verdict import Incident
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.story.model import Story
@@ -14,9 +12,6 @@ from quorumquake.reports.words.leading import with_leading_first
 
 _OBSERVED: Final = 3
 _FAULTS: Final = 2
-_SUSPECT: Final = re.compile(r"; \S+ took part in [^;.]*")
-# Stored results have these facts only as the sentence that ``IncidentNarrator`` wrote.
-_ANSWERED: Final = re.compile(r"(?P<stores>.+) answered (?P<reads>.+) with (?P<values>.+?)( while it was cut off)?\.")
 
 
 def leads(story: Story | None, results: Results) -> bool:
@@ -41,16 +36,16 @@ def beside_story(results: Results, story: Story | None) -> Results:
 
 
 def _without_suspects(incident: Incident) -> Incident:
-    sentence, suspects = _SUSPECT.subn("", incident.sentence)
-    return replace(incident, sentence=sentence, details=[] if suspects else incident.details, coincides=[])
+    if incident.named and incident.named.are_suspects:
+        return replace(incident, sentence=incident.named.sentence_without, details=[], coincides=[])
+    return replace(incident, coincides=[])
 
 
 def _without_wrong_stores(store: str, incident: Incident) -> Incident:
     """Remove the stores from the incident's sentence, unless they include ``store``, which answered in the trace."""
-    answered = _ANSWERED.fullmatch(incident.sentence)
-    if not store or answered is None or store in re.split(", | and ", answered["stores"]):
+    if not store or not incident.named or store in incident.named.stores:
         return incident
-    return replace(incident, sentence=upper_first(f"{answered['reads']} returned {answered['values']}."))
+    return replace(incident, sentence=incident.named.sentence_without)
 
 
 def story_entries(story: Story) -> Iterator[tuple[str, str]]:

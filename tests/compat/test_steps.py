@@ -94,6 +94,18 @@ def test_each_run_of_an_older_drill_gets_its_own_permitted_loss():
     assert [run["permitted_loss"] for run in (first, *first["further"], second)] == [one, two, ""]
 
 
+@pytest.mark.parametrize(
+    ("sentence", "are_suspects"),
+    [
+        ("kv1 answered 2 reads with outdated values.", False),
+        ("2 reads returned outdated values; kv1 took part in each.", True),
+    ],
+)
+def test_an_older_incident_names_its_stores(read, sentence, are_suspects):
+    (incident,) = read(RESULTS_FILE, {"incidents": [{"kind": "stale-reads", "sentence": sentence}]}, Results).incidents
+    assert msgspec.structs.astuple(incident.named) == (["kv1"], are_suspects, "2 reads returned outdated values.")
+
+
 def test_older_sentences_become_fields(read):
     verdict = {"checker": "coverage", "valid": "unknown", "note": "9 successful operations in the main phase"}
     content = {"failure": "the run gave up its final reads after 9 s", "verdicts": [verdict]}

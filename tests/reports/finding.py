@@ -9,7 +9,7 @@ import msgspec
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.time import MILLISECOND as MS
-from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Incident, NamedStores, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
@@ -77,7 +77,12 @@ class Finding:
     def results(self) -> Results:
         proof = list(range(len(self.anomalies)))
         incident = Incident(
-            "stale-reads", "1 read was stale; kv9 took part in it.", coincides=["kv9 was killed."], proof=proof, count=1
+            "stale-reads",
+            "1 read was stale; kv9 took part in it.",
+            coincides=["kv9 was killed."],
+            proof=proof,
+            count=1,
+            named=NamedStores(["kv9"], True, "1 read was stale."),
         )
         verdict = Verdict("servers" if self.details else "bank", False, self.anomalies, details=self.details)
         return Results(1, "judged", False, 1, "docker", "bank", verdicts=[verdict], incidents=[incident])

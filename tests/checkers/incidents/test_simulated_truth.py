@@ -126,6 +126,8 @@ def test_stale_reads_are_those_that_the_deposed_leader_answered(monkeypatch):
     assert (incident.kind, incident.count) == ("stale-reads", len(wrong))
     assert len(wrong) > 1
     assert f"{store} took part in each, while it was cut off" in headline(run.results)
+    named = next(incident.named for incident in run.results.incidents if incident.named)
+    assert (named.stores, named.are_suspects, store in named.sentence_without) == ([store], True, False)
 
 
 @pytest.mark.long

@@ -1,10 +1,12 @@
 """Headline and story tell the same incident, and an inference yields to the facts that contradict it."""
 
+import re
+
 import msgspec
 import pytest
 
 from quorumquake.harness.core.time import MILLISECOND as MS
-from quorumquake.harness.core.verdict import Incident
+from quorumquake.harness.core.verdict import Incident, NamedStores
 from quorumquake.harness.history.mvcc_records import LockRecord
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import MetLock
@@ -130,7 +132,8 @@ def test_a_failed_start_blames_unsynced_data_only_without_another_cause(finding,
 
 def stale_reads(stores, ops, proof):
     sentence = f"{stores} answered {len(ops)} reads with outdated values."
-    return Incident("stale-reads", sentence, ops=ops, proof=proof, count=len(ops))
+    named = NamedStores(re.findall(r"kv\d+", stores), False, f"{len(ops)} reads returned outdated values.")
+    return Incident("stale-reads", sentence, ops=ops, proof=proof, count=len(ops), named=named)
 
 
 def pages(finding, incidents):
