@@ -19,7 +19,8 @@ from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.failures import default_rows
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.parts import joined
-from quorumquake.harness.drill.result import with_repeats
+from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.drill.result import planned_result, with_repeats
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Aftermath, Down, Row, Seconds, Step, Transfers
@@ -316,3 +317,10 @@ def test_a_new_column_needs_only_its_entry_and_its_figure(monkeypatch):
     for write in (screen_text, markdown_of, page_of, lambda document: junit_of(document).decode()):
         assert re.search(r"(?is)elections.*77\ss", write(drill_document(b)))
     assert comparison_of(a, b, ("a", "b")).rows[0].columns["elections"].judgement == "worse"
+
+
+def test_a_planted_bug_is_named_outside_of_every_fold():
+    spec = PlannedDrill({"only": ["store-dies"], "bug": "minority-leader"}, []).first
+    drill = with_repeats(planned_result([spec], Path("report.html"), {}, 1), [repeat(row())], [])
+    assert "minority-leader" in heading(render_drill(drill))
+    assert "minority-leader" in drill_screen(drill)
