@@ -22,7 +22,7 @@ from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.nemesis.drill import DrillPlan
 from quorumquake.nemesis.fault import Fault, LastingFault
 from quorumquake.nemesis.raft_strikes import TriggeredHold
-from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
+from quorumquake.nemesis.registry import CHURN, FAULTS, NEMESES, RAFT, names_of
 from quorumquake.nemesis.scenario_faults import ORDER_KEYS
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.sides import SIDE_KEYS, without_usual_direction
@@ -45,9 +45,6 @@ CALM_END_NS: Final = 15 * SECOND
 # The faults that every run of ``all`` in Docker begins with. The skew finds all processes running, and disrupts none.
 OPENING: Final = ("clock-skew", "partition", "kill", "pause")
 ALWAYS_KEPT: Final = ("partition", "kill", "clock")  # the nemeses that even the shortest of these runs has
-# Only the nemeses up to this one get their time in a random order. A longer list would be shuffled differently, and a
-# seed would leave out other nemeses than in earlier releases.
-_SHUFFLED: Final = list(NEMESES).index(FAILPOINTS) + 1
 
 
 class UpgradePlan(msgspec.Struct, frozen=True):
@@ -296,8 +293,7 @@ def choose_left_out(
         preferred: the optional nemeses that get their time before all others.
     """
     needs = {name: _need_ns(name, election_ns) for name in names}
-    order = [*stream.shuffle(list(NEMESES)[:_SHUFFLED]), *list(NEMESES)[_SHUFFLED:]]
-    candidates = [name for name in order if name in optional and name in needs]
+    candidates = stream.shuffle([name for name in NEMESES if name in optional and name in needs])
     kept = [name for name in names if name not in candidates]
     for name in sorted(candidates, key=lambda name: (name not in preferred, not needs[name], name in SLOW_NS)):
         taken = sum(needs[other] for other in kept)

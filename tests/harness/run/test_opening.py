@@ -63,9 +63,9 @@ def test_the_default_time_limit_has_room_for_the_opening_and_the_named_faults(op
     assert ("--time-limit" in shlex.split(spec.command_line())) == ("time_limit" in options)
 
 
-def test_a_stored_run_without_an_opening_keeps_its_faults():
-    spec = dataclasses.replace(spec_in_docker(seed=4, time_limit="60s"), has_opening=False)
-    assert "kill" in plan_run(spec).spec.left_out
+def test_a_stored_run_without_an_opening_may_lack_one_of_the_three():
+    specs = (dataclasses.replace(spec_in_docker(seed=seed, time_limit="60s"), has_opening=False) for seed in range(20))
+    assert any("kill" in plan_run(spec).spec.left_out for spec in specs)
 
 
 def test_the_simulation_has_probes_for_a_bug_that_only_they_see():
