@@ -140,6 +140,7 @@ class Figure(_Part):
     html: Markup | Callable[[], Markup]
     caption: Words = ""
     _: KW_ONLY
+    is_small: bool = False  # it fits a phone, and is not stretched to the width of the page
     level: Level = Level.PAGE
 
 

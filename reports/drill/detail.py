@@ -29,7 +29,7 @@ def detail_blocks(name: str, line: Line, repeats: Sequence[Repeat], *, has_plot:
     if pairs[1:]:
         yield Paragraph(f"The run with the longest outage, seed {repeat.seed}:", is_caption=True)
     if row.curve and has_plot:
-        yield Figure(partial(row_plot, name, row))
+        yield Figure(partial(row_plot, name, row), is_small=True)
     timeline = f"{report_link(_run_with(row, repeat))}#row={quote(row.failure, safe='')}"
     yield Paragraph(Text("See this failure in the timeline of its run.", link=timeline), is_caption=True)
     yield Section("Where the time went", [_step(step) for step in row.steps])
