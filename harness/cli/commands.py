@@ -29,6 +29,7 @@ from quorumquake.harness.cli.run_printing import (
     run_and_print,
 )
 from quorumquake.harness.cli.run_reports import report_epoch, report_run
+from quorumquake.harness.config.capabilities.epochs import EpochOptions
 from quorumquake.harness.config.command_options import DETAILED_OUTPUT, ONLY_FOR_REAL_RUNS, HistoryOptions, output_of
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.options import (
@@ -375,7 +376,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         return load("shrink.real.command").shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
     if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
         raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
-    if spec.epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
+    if EpochOptions.of(spec).epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
         raise UsageError(
             "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"
         )

@@ -2,6 +2,7 @@
 
 from typing import Final, NamedTuple
 
+from quorumquake.harness.config.capabilities.epochs import EpochOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.planned import LONG_RUN
 
@@ -33,12 +34,12 @@ def sizes_of(spec: RunSpec, weight: int) -> Sizes:
 
     Each operation is assumed to be ``weight`` times as large as usual.
     """
-    if spec.epoch_size:
-        return Sizes(spec.epoch_size, spec.epoch_size)
+    if size := EpochOptions.of(spec).epoch_size:
+        return Sizes(size, size)
     seconds = max(USUAL_S, 4 * spec.staleness_s)  # a stale read must not reach back before its epoch
     return Sizes(LONG_RUN, max(min(round(spec.rate * seconds) or MOST, MOST // weight), LEAST))
 
 
 def is_planned_long(spec: RunSpec) -> bool:
     """Whether the run is planned to be long, so that its history and the disk space are checked while it runs."""
-    return spec.time_limit_s >= LONG_S or bool(spec.epoch_size)
+    return spec.time_limit_s >= LONG_S or bool(EpochOptions.of(spec).epoch_size)

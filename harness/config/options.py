@@ -312,7 +312,7 @@ class RunOptions(_AllGroups):
 
     @property
     def releases(self) -> tuple[str, ...]:
-        """The image tags that the servers run, before and after an upgrade; empty unless the run starts them."""
+        """The image tags that the servers run, in the order of time; empty unless the run starts them."""
         return (self.docker.version, *self.later_releases) if self.docker else ()
 
     @property

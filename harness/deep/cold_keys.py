@@ -24,6 +24,7 @@ from quorumquake.cluster.api import LOGICAL_BITS, Store
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
 from quorumquake.cluster.api.store import Compacts, ReadsReplicas
 from quorumquake.harness.check.whole_run import why_reads_may_lag
+from quorumquake.harness.config.capabilities.deep import DeepOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.generators import each, phases, time_limit, unless
 from quorumquake.harness.core.interfaces import PENDING, Checker, Generator
@@ -241,7 +242,7 @@ class ColdKeys(Feature, KeepsColdKeys):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.deep and spec.docker is not None and spec.operations is None
+        return DeepOptions.of(spec).deep and spec.docker is not None and spec.operations is None
 
     def join(self) -> bool:
         if not traits_of(self.run.workload).has_transactions:

@@ -9,6 +9,7 @@ from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.cluster.api import COLLECT_GARBAGE, Store
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.raw import RAW_KEYS
+from quorumquake.harness.config.capabilities.deep import DeepOptions
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import cluster_in, read_settings
 from quorumquake.harness.config.option_types import AUTO, MIXED
@@ -74,7 +75,7 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.deep
+        return DeepOptions.of(spec).deep
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -97,9 +98,10 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
-        if DEEP in options.nemesis and not options.deep:  # without its stores and elections, it would plan other faults
+        # Without its stores and elections, the run would plan other faults.
+        if DEEP in options.nemesis and not DeepOptions.of(options).deep:
             raise UsageError(f"--nemesis {DEEP} needs --deep: add it, or use --nemesis {ALL}")
-        if options.deep and options.cluster_choice.own_real_servers and not options.target:
+        if DeepOptions.of(options).deep and options.cluster_choice.own_real_servers and not options.target:
             wider = _WIDER_WORKLOADS.get(options.workload, {})
             return AddedFaults(ADDED, wider, _more_operations(options), _draw_tick_ms(options))
         return AddedFaults()

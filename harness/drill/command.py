@@ -11,6 +11,7 @@ from quorumquake.harness.campaigns.batch import announce_notes, run_trials, test
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
@@ -71,7 +72,7 @@ def drill(
     _announce(sides, plans)
     if dry_run:
         for plan in plans:
-            command = "" if plan.spec.rows else f"# {plan.spec.command_line()}\n"  # `run` takes no rows
+            command = "" if RowOptions.of(plan.spec).rows else f"# {plan.spec.command_line()}\n"  # `run` takes no rows
             show(command + plan.schedule.describe() if as_text else as_json(plan.schedule))
         return ExitCode.VALID
     for side in sides:

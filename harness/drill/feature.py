@@ -8,6 +8,7 @@ from typing import Any, Final, cast
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -49,7 +50,8 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return bool(spec.drill) or spec.failure_time_s is not None or bool(of_disasters.given_options(spec))
+        own = RowOptions.of(spec)
+        return bool(own.drill) or own.failure_time_s is not None or bool(of_disasters.given_options(spec))
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -64,13 +66,13 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
-        if disaster_among(options.drill):
+        if disaster_among(RowOptions.of(options).drill):
             return of_disasters.server_needs(options)
         return needs_of_rows(chosen_rows(options))
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        if not spec.drill:
+        if not RowOptions.of(spec).drill:
             option = next(iter(of_disasters.given_options(spec)), "--failure-time")
             raise UsageError(f"{option} is for a drill: use `quorumquake drill`")
         chosen_rows(spec)  # it refuses a wrong name
@@ -102,7 +104,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
         self._keys = list(self._workload.account_keys())
         self._player = Player(run)
         self._service = ServiceLevel()
-        self._pace = Pace(self._workload, run.rate, is_free=self.spec.may_lower_payments)
+        self._pace = Pace(self._workload, run.rate, is_free=RowOptions.of(self.spec).may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
         self._injector = DisasterFaults(self._player)
         self._disaster: Course | None = None
@@ -180,7 +182,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
 
     @property
     def _has_disaster(self) -> bool:
-        return disaster_among(self.spec.drill) is not None
+        return disaster_among(RowOptions.of(self.spec).drill) is not None
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         if self._has_disaster and case.folder is not None and not case.in_progress:

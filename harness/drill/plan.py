@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
@@ -109,7 +110,7 @@ class PlannedDrill:
         runs = []
         for name, spec in self.specs.items():
             if outcome := outcomes.get(name):
-                if not outcome.folder and (run := folders.get((spec.seed, tuple(spec.drill or ())))):
+                if not outcome.folder and (run := folders.get((spec.seed, tuple(RowOptions.of(spec).drill or ())))):
                     outcome = replace(outcome, folder=str(run.path))  # its process was killed before it answered
                 runs.append(repeat_of(spec.seed, outcome, self._folder))
         return with_runs(replace(plan, has_ended=has_ended), runs or plan.repeats, self.limits)

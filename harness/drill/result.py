@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.command_options import SHAPING_A_DRILL
 from quorumquake.harness.config.given_options import read_settings
 from quorumquake.harness.config.options import RUN, RunSpec
@@ -138,7 +139,7 @@ def _shortfall(drill: DrillResult, runs: int) -> str:
 
 def _named_in(spec: RunSpec) -> list[str]:
     """Return the failures that the user has named, without those that only ``all`` selects."""
-    names = [*(spec.drill or ()), *([UPGRADE] if spec.releases[1:] else ())]
+    names = [*(RowOptions.of(spec).drill or ()), *([UPGRADE] if spec.releases[1:] else ())]
     return [name for name in dict.fromkeys(names) if name != ALL]
 
 

@@ -1,5 +1,6 @@
 """Reports the election timers that prolong the failures of a drill."""
 
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.drill.failures import chosen_rows
 from quorumquake.harness.records.stalls.bound import Timers
@@ -9,7 +10,8 @@ lazy from quorumquake.cluster.tikv.setup.store import RunNeeds
 
 def notes_on_timers(options: RunOptions) -> list[str]:
     """Return a sentence if the election timers of new servers prolong the failures."""
-    if options.docker is None or options.failure_time_s or not any(row.scaled for row in chosen_rows(options)):
+    given_s = RowOptions.of(options).failure_time_s
+    if options.docker is None or given_s or not any(row.scaled for row in chosen_rows(options)):
         return []
     timers, usual = ClusterSetup(options.docker, RunNeeds()).failover_timers(), Timers()
     elections = {"TiKV": (timers.election_ms, usual.election_ms), "PD": (timers.pd_election_ms, usual.pd_election_ms)}

@@ -9,6 +9,7 @@ from typing import Final
 from quorumquake.harness.check.background import BackgroundChecks, EpochJob, EpochOutcome
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.whole_run import SLOWED
+from quorumquake.harness.config.capabilities.epochs import EpochOptions
 from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of, why_no_epochs
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.generators import deferred, observed, sequence, time_limit
@@ -44,7 +45,7 @@ class Epochs(Feature, OpensRecorder):
     after = (WindDown,)  # so that the epochs have their upkeep in a prolonged main phase too
 
     def refuse(self, workload: Workload) -> None:
-        if self.spec.epoch_size and (reason := why_no_epochs(self.spec)):
+        if EpochOptions.of(self.spec).epoch_size and (reason := why_no_epochs(self.spec)):
             raise UsageError(f"--epoch-size does not work here: {reason}")
 
     def join(self) -> bool:

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.whole_run import has_certain_anomaly
+from quorumquake.harness.config.capabilities.live import LiveOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, later
@@ -30,7 +31,7 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.fail_fast or spec.live
+        return spec.fail_fast or LiveOptions.of(spec).live
 
     def refuse(self, workload: Workload) -> None:
         if not self.spec.fail_fast:
@@ -75,7 +76,7 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
                 reported = checker.violation
                 self._has_ended = True
                 self._stop_at(reported, epoch)
-                if self.spec.live:
+                if LiveOptions.of(self.spec).live:
                     self.run.share_anomaly(reported)
 
         def settle() -> int:

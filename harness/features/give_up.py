@@ -9,6 +9,7 @@ from typing import Final
 
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.whole_run import has_certain_anomaly
+from quorumquake.harness.config.capabilities.stalls import StallOptions
 from quorumquake.harness.core.errors import EarlyStop
 from quorumquake.harness.core.generators import Modified, NextOp, is_taken
 from quorumquake.harness.core.interfaces import Context, Generator
@@ -55,7 +56,7 @@ class GiveUp(Feature):
         if (
             op.f == SETTLE
             and op.process == NEMESIS
-            and (self.spec.probes or needs_setup(self.spec.nemesis, Setup.PROBES))
+            and (StallOptions.of(self.spec).probes or needs_setup(self.spec.nemesis, Setup.PROBES))
         ):
             self._next_look = math.inf
 

@@ -11,6 +11,7 @@ from quorumquake.cluster.tikv.releases import CALLS_SINCE, REQUESTS_SINCE
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.tally import continued, reserved, with_release
 from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.config.capabilities.rules import RuleOptions
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FIXED_IN_FUZZ, FUZZ, FuzzOptions
 from quorumquake.harness.config.given_options import fields_of
@@ -152,7 +153,8 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
 
 
 def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) -> FuzzTally:
-    result = FuzzResult(spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=spec.broken_rules or "")
+    broken_rules = RuleOptions.of(spec).broken_rules or ""
+    result = FuzzResult(spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=broken_rules)
     result.of_requests, result.against, result.changes = options.requests, options.against, options.changes
     result.left_out = dict.fromkeys(options.without, "--without")
     given = {name: value for name, value in typed.items() if name in FIXED_IN_FUZZ}

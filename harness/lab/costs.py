@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.lab.costs import fault_id, measure_lab
 from quorumquake.checkers.stalls.takeovers import readable, with_vacancies
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.capabilities.lab import LabOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.op import DUE, INVOKE, NEMESIS, OK, Op
@@ -44,7 +45,7 @@ class LabCosts(RecordedCheck, ChoosesWatchedKeys, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.lab
+        return LabOptions.of(spec).lab
 
     # The run.
 

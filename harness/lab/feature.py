@@ -8,6 +8,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import Cluster
+from quorumquake.harness.config.capabilities.drill import RowOptions
+from quorumquake.harness.config.capabilities.lab import LabOptions
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interfaces import Generator, Workload
@@ -39,22 +41,23 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.lab or spec.speed is not None or spec.max_rate is not None
+        own = LabOptions.of(spec)
+        return own.lab or own.speed is not None or own.max_rate is not None
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
-        return needs_of_lab(options) if options.lab else ServerNeeds()
+        return needs_of_lab(options) if LabOptions.of(options).lab else ServerNeeds()
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        if not spec.lab:
-            raise UsageError(f"--{'speed' if spec.speed else 'max-rate'} is for a lab: use `quorumquake lab`")
+        if not (own := LabOptions.of(spec)).lab:
+            raise UsageError(f"--{'speed' if own.speed else 'max-rate'} is for a lab: use `quorumquake lab`")
         if spec.system_name != "tikv" or spec.cluster_choice.in_kubernetes:
             raise UsageError("a lab needs TiKV without a service above it: simulated, in Docker, or at pd://HOST:PORT")
         if OUTAGE in spec.nemesis:
             raise UsageError(f"--nemesis {OUTAGE}: {NO_OUTAGE}")
         own_phase = {
-            "--drill": spec.drill,
+            "--drill": RowOptions.of(spec).drill,
             "the workload storm": spec.workload == "storm",
         }
         if other := next((name for name, is_given in own_phase.items() if is_given), None):
@@ -101,9 +104,9 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
             self._generator.close()
 
     def tick(self, recorded_until: int) -> None:
-        if self.spec.speed and self._queue.is_open:
+        if (speed := LabOptions.of(self.spec).speed) and self._queue.is_open:
             (before, due), now = self._paced, machine_clock.monotonic()
-            due = max(due + (recorded_until - before) / SECOND / self.spec.speed, now - _SLACK_S)
+            due = max(due + (recorded_until - before) / SECOND / speed, now - _SLACK_S)
             self._paced = (recorded_until, due)
             if due > now:
                 machine_clock.sleep(due - now)
@@ -122,6 +125,7 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
                 self.run.save_scenario(*generator.experiment.scenario(self.spec, self.run.rate.changes, ended))
 
     def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
+        snapshot = replace(snapshot, speed=snapshot.speed or LabOptions.of(self.spec).speed)
         if (generator := self._generator) is None:
             return snapshot
         stops = generator.experiment.planned_stops()

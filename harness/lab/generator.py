@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.capabilities.lab import LabOptions
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.generators import Modified, NextOp, any_of, later
 from quorumquake.harness.core.interfaces import PENDING, Context, Generator
@@ -57,7 +58,7 @@ class LabGenerator:
         self._queue = queue
         self._guards = guards
         self._record = record
-        self._most_rate = run.features.spec.max_rate or 0.0
+        self._most_rate = LabOptions.of(run.features.spec).max_rate or 0.0
         self.end = run.features.spec.time_limit_ns
         self.experiment = Experiment(run.nemesis, self.end, run.warn)
         faults = self.experiment.executor

@@ -10,6 +10,8 @@ from typing import Final
 from quorumquake.checkers.leaks.checker import judge_leaks, standing_of
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.assumptions import first_excess_ns
+from quorumquake.harness.config.capabilities.drill import RowOptions
+from quorumquake.harness.config.capabilities.leaks import LeakOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.interfaces import Workload
@@ -42,14 +44,14 @@ class LeakWatch(AdvisoryCheck, NeedsSettling):
 
     def __init__(self, features: Features) -> None:
         super().__init__(features)
-        self.needs_settling = self.spec.leaks == "fail"
+        self.needs_settling = LeakOptions.of(self.spec).leaks == "fail"
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return not spec.simulated or spec.leaks == "fail"
+        return not spec.simulated or LeakOptions.of(spec).leaks == "fail"
 
     def refuse(self, workload: Workload) -> None:
-        if self.spec.leaks == "fail" and self.spec.docker is None:
+        if LeakOptions.of(self.spec).leaks == "fail" and self.spec.docker is None:
             raise UsageError("--leaks fail needs --cluster docker, which creates the stores for this run")
 
     # The run.
@@ -138,4 +140,4 @@ class LeakWatch(AdvisoryCheck, NeedsSettling):
 
     def weigh(self, finding: Anomaly, results: Results, case: CheckCase) -> Weight:
         del finding, results
-        return Weight(valid=math.isfinite(first_excess_ns(case.history, self.spec.drill)))
+        return Weight(valid=math.isfinite(first_excess_ns(case.history, RowOptions.of(self.spec).drill)))

@@ -7,6 +7,8 @@ from typing import Final
 
 from quorumquake.checkers.outages.writes import Layout
 from quorumquake.checkers.run.coverage import Coverage, Shown
+from quorumquake.harness.config.capabilities.drill import RowOptions
+from quorumquake.harness.config.capabilities.live import LiveOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.errors import describe
@@ -45,7 +47,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.live
+        return LiveOptions.of(spec).live
 
     def join(self) -> bool:
         run = self.run
@@ -146,13 +148,14 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
                 self._struck |= dict.fromkeys(fault.nodes, "killed" if fault.end is None else "")
         self._judge_exits(now)
         checked_until = self.features.get(FailFast).judged_until_ns
+        ends_by_itself = RowOptions.of(spec).drill or spec.extends  # when it has seen enough
         return Snapshot(
             written_at=machine_clock.time(),
             title=_public(spec.name or _title(spec, run.workload.name)),
             run=f"{self._folder.parent.name}/{self._folder.name}",
             now=now / SECOND,
-            speed=spec.speed if run.cluster.deterministic else 1.0,
-            limit=None if spec.drill or spec.extends else spec.time_limit_s,  # these end when they have seen enough
+            speed=None if run.cluster.deterministic else 1.0,
+            limit=None if ends_by_itself else spec.time_limit_s,
             rate=run.rate.at(now),
             rate_of="payments" if self.spec.payments else "operations",
             pd=list(run.cluster.pd_addresses),

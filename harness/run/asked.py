@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, default_library
 from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.cluster_choice import ClusterChoice, parse_cluster
 from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RUN, RunOptions
@@ -97,7 +98,7 @@ def can_mix_commits(options: RunOptions) -> bool:
     failure for a transaction that commits (tidb#69832). A drill compares times, so it keeps one way.
     """
     in_docker = options.cluster_choice.kind == "docker" and options.uses_library
-    if not in_docker or options.used_library != CLIENT_GO or options.drill:
+    if not in_docker or options.used_library != CLIENT_GO or RowOptions.of(options).drill:
         return False
     workload = workload_class(options.workload)
     return workload.__module__.startswith(_OUR_WORKLOADS) and traits_of(workload).has_transactions

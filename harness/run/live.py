@@ -19,6 +19,7 @@ from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.cluster.tikv.releases import require_modes
 from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
+from quorumquake.harness.config.capabilities.epochs import EpochOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EarlyStop, EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
@@ -407,7 +408,7 @@ def simulate_run(plan: Plan) -> History:
 
     The history is the same as that of ``record_run``, until that would split a long run into segments (epochs).
     """
-    if plan.spec.epoch_size:
+    if EpochOptions.of(plan.spec).epoch_size:
         raise UsageError("--epoch-size is for runs that are recorded in a folder, not for a search: omit it")
     live = record_run(plan, None)
     assert isinstance(live.recorder, MemoryRecorder)

@@ -8,6 +8,8 @@ from typing import Final
 
 from quorumquake.checkers.stalls.sweeps import LIBRARY_FAILURES
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.capabilities.live import LiveOptions
+from quorumquake.harness.config.capabilities.stalls import StallOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
@@ -25,7 +27,7 @@ _NO_ANSWER: Final = ("timeout", "unavailable", "undetermined", "lock-timeout")
 
 def watches(spec: RunSpec) -> bool:
     """Return whether probes run beside the workload, and not only after it."""
-    return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
+    return StallOptions.of(spec).probes or needs_setup(spec.nemesis, Setup.PROBES)
 
 
 def creates_cluster(spec: RunSpec) -> bool:
@@ -36,7 +38,7 @@ def creates_cluster(spec: RunSpec) -> bool:
 def show_live(run: Run, stalls: Iterable[Anomaly]) -> None:
     """Show proved stalls on the live page, unless the final check may accept them. A page must not stop a run."""
     spec = run.features.spec
-    if spec.live and not spec.fail_fast and not spec.accepted:
+    if LiveOptions.of(spec).live and not spec.fail_fast and not spec.accepted:
         for stall in stalls:
             run.share_anomaly(stall)
 

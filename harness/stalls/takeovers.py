@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.stalls.checker import NAME as PROGRESS
 from quorumquake.checkers.stalls.takeovers import NAME, TakeoverChecker, found_in, why_undecided
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Checker, Generator
@@ -33,7 +34,8 @@ class Takeovers(RecordedCheck, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.has_ordered_faults or (bool(spec.drill) and disaster_among(spec.drill) is None)
+        rows = RowOptions.of(spec).drill
+        return spec.has_ordered_faults or (bool(rows) and disaster_among(rows) is None)
 
     # The run.
 

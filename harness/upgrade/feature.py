@@ -9,6 +9,7 @@ import msgspec
 from quorumquake.checkers.run.upgrade import upgrade_steps
 from quorumquake.cluster.api import Cluster, Evidence
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.capabilities.upgrade import UpgradeOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
@@ -39,7 +40,7 @@ class Upgrade(Feature, UpgradesServers):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return bool(spec.upgrade_to and spec.docker)
+        return bool(UpgradeOptions.of(spec).upgrade_to and spec.docker)
 
     def refuse(self, workload: Workload) -> None:
         if self.spec.has_ordered_faults:

@@ -1,7 +1,7 @@
 """What a capability says of itself, and the base of its options."""
 
 from dataclasses import dataclass
-from typing import Literal, NamedTuple, Self
+from typing import Literal, NamedTuple, Self, cast
 
 type Part = Literal["features", "proofs", "sections", "stories", "story_additions", "screens", "commands", "rounds"]
 
@@ -16,8 +16,7 @@ class OptionGroup:
     @classmethod
     def of(cls, options: OptionGroup) -> Self:
         """Return the options or the spec of a run as this group, which is the only typed way to its fields."""
-        assert isinstance(options, cls)
-        return options
+        return cast("Self", options)
 
     @property
     def implied_options(self) -> frozenset[str]:

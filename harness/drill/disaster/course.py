@@ -14,6 +14,7 @@ from quorumquake.cluster.tikv.settings.timers import positive_number
 from quorumquake.cluster.tikv.settings.values import duration_ms
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import listed
@@ -152,7 +153,7 @@ class Course:
             await self._link.set("up")
             moment.append(await self._backups.await_late_moment(self._seconds(FLUSH, "3m")))
         elif self._disaster.is_final:
-            seconds = self._spec.link_down_s or LINK_DOWN_S
+            seconds = RowOptions.of(self._spec).link_down_s or LINK_DOWN_S
             await self._link.set("cut")
             await asyncio.sleep(seconds)
             moment.append(f"The link to {listed(self._far)} was down for the last {seconds:g} s.")
@@ -177,7 +178,8 @@ class Course:
         try:
             await self._link.set("cut")
             dead = await injector.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
-            await asyncio.sleep(self._spec.failure_time_s or usual_s + _HEARTBEATS * self._seconds(HEARTBEAT, "10s"))
+            given_s = RowOptions.of(self._spec).failure_time_s
+            await asyncio.sleep(given_s or usual_s + _HEARTBEATS * self._seconds(HEARTBEAT, "10s"))
             await self._states.poll_sync(is_last=True)
             began = clock.now()
             await self._link.set("up")

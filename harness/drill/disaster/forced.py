@@ -16,6 +16,7 @@ from quorumquake.cluster.tikv.pd.recovery import RECOVERY_TIMEOUT_S, RecoveryApi
 from quorumquake.cluster.tikv.pd.two_sites import as_json, members_among, rules_of_survivors, stores_among
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import listed
@@ -119,7 +120,7 @@ class ForcedRecovery:
 
     async def _choose_point(self, process: Process, survivors: Sequence[str]) -> None:
         """Read the timestamp for the flashback now: a restart resets it, and the recovery moves it past lost writes."""
-        if self._run.features.spec.flashback == "pd":
+        if RowOptions.of(self._run.features.spec).flashback == "pd":
             with self._step("Read PD's lowest resolved timestamp", "pd-ctl min-resolved-ts"):
                 self._point, self._origin = await retry(self._api.min_resolved_ts, PdError, _CALL_S, 0.5), "pd"
                 _require_point(self._point)

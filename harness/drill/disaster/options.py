@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorumquake.cluster.api.backups import FLUSH_MS
+from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.command_options import OF_DISASTERS
 from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -35,8 +36,9 @@ def given_options(spec: RunOptions) -> list[str]:
 
 def server_needs(options: RunOptions) -> ServerNeeds:
     """Return the settings and the parts that the disaster of a run needs."""
-    disaster = disaster_among(options.drill)
-    settings: dict[str, Mapping[str, Any]] = {"--short-timers asks for them": _SHORT} if options.short_timers else {}
+    own = RowOptions.of(options)
+    disaster = disaster_among(own.drill)
+    settings: dict[str, Mapping[str, Any]] = {"--short-timers asks for them": _SHORT} if own.short_timers else {}
     has_backups = disaster is not None and disaster.hits == "all"
     if has_backups:
         settings["the restore needs a log backup"] = {"log-backup.enable": True}
@@ -47,12 +49,13 @@ def server_needs(options: RunOptions) -> ServerNeeds:
 def prelude_of(spec: RunOptions, disaster: Disaster) -> list[PreludeStep]:
     """Return the steps before a disaster."""
     usual = _AHEAD if disaster.hits == "first site" else ()
-    return [PreludeStep.read(text) for text in (usual if spec.prelude is None else spec.prelude)]
+    given = RowOptions.of(spec).prelude
+    return [PreludeStep.read(text) for text in (usual if given is None else given)]
 
 
 def refuse(spec: RunSpec, workload: Payments) -> None:
     """Raise a UsageError if the run has options of disasters that do not fit its failures or its cluster."""
-    names = spec.drill or ()
+    names = RowOptions.of(spec).drill or ()
     disaster = disaster_among(names)
     if disaster is None:
         if given := given_options(spec):
