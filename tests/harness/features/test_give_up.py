@@ -38,7 +38,7 @@ def test_it_waits_45_seconds_from_the_end_of_the_main_phase(virtual_clock, is_ce
     virtual_clock.sleep(1)
     feature.tick(0)
     mode, reason = feature.run.stop.call_args.args
-    assert (mode, "45 s" in reason) == (StopMode.ABORT, True)
+    assert (mode, "45 s" in str(reason)) == (StopMode.ABORT, True)
 
 
 def test_a_slow_check_that_finds_nothing_is_repeated_rarely(virtual_clock, is_certain):
