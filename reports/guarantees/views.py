@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Self
+from typing import Any, Final, Literal, Self
 
 from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.core.errors import ExitCode, worst_code
@@ -29,7 +29,11 @@ from quorumquake.reports.guarantees.result import NOT_APPLICABLE, NOT_TESTED, WI
 
 PROMISES: Final = "promises"  # the name of the table in a suite
 _CODES: Final = frozendict(holds=ExitCode.VALID, broken=ExitCode.ANOMALY)
-_STATES: Final = frozendict({"holds": "passed", "broken": "failure", NOT_APPLICABLE: "skipped"})
+_STATES: Final[Mapping[str, Literal["passed", "failure", "skipped"]]] = frozendict({
+    "holds": "passed",
+    "broken": "failure",
+    NOT_APPLICABLE: "skipped",
+})
 
 
 class PromiseTable(Conclusion, kw_only=True):
