@@ -28,7 +28,7 @@ class LiveRuns(LiveDisplay):
     """
 
     def __init__(self, runs: int, *, details: bool = False) -> None:
-        super().__init__(stays=False)
+        super().__init__()
         self._details = details
         self._begun = machine_clock.monotonic()
         self._pace = Pace()

@@ -30,7 +30,7 @@ class LiveSearch(LiveDisplay):
     """Shows the numbers on standard error: a table on a terminal, elsewhere a line every 30 s."""
 
     def __init__(self, summary: SearchSummary) -> None:
-        super().__init__(stays=False)
+        super().__init__()
         self._summary = summary
         self._earlier = summary.runs
         self._began = machine_clock.monotonic()

@@ -13,10 +13,10 @@ from quorumquake.reports.campaigns.suite import SuiteResult, suite_document
 from quorumquake.reports.document.model import (
     Block,
     Case,
+    Command,
     Document,
     Fact,
     Level,
-    Note,
     Paragraph,
     Row,
     Section,
@@ -58,15 +58,12 @@ class PromiseTable(Conclusion, kw_only=True):
         del name
         rows = [
             Row(
-                [
-                    [Text(row.promise, link=f"#{row.name}"), Text(row.shown_faults, is_aside=True)],
-                    verdict_text(row.shown_verdict),
-                ],
+                [Text(row.promise, link=f"#{row.name}"), row.shown_faults, verdict_text(row.shown_verdict)],
                 row.shown_reason,
             )
             for row in self.rows
         ]
-        return [Table(["promise, and what tried to break it", "verdict"], rows), *map(_section, self.rows)]
+        return [Table(["promise", "tried to break it", "verdict"], rows), *map(_section, self.rows)]
 
     def cases(self, name: str) -> Sequence[Case]:
         """Return a test for each promise."""
@@ -110,11 +107,12 @@ def guarantees_document(
     """
     document = suite_document(result)
     tested = [row.name for row in table.rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
-    blocks = list(document.blocks)
+    blocks = [block for block in document.blocks if not isinstance(block, Section)]
     if tested and any(row.verdict == NOT_TESTED for row in table.rows):
-        blocks.append(Note("next", f"To test the others alone: `--only {','.join(tested)}`"))
+        blocks.append(Command("to test the others alone", f"--only {','.join(tested)}"))
     if is_simulated:
-        blocks.append(Note("next", f"The cluster was simulated. To test a real TiKV: `{DOCKER} --version TAG`"))
+        blocks.append(Command("to test a real TiKV", f"{DOCKER} --version TAG"))
+    blocks += [block for block in document.blocks if isinstance(block, Section)]
     about = [
         "promises of a payment system",
         *(f"{name} {value}" for name, value in options.items()),

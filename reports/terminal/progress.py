@@ -171,11 +171,11 @@ class LiveLine(Watcher):
 
 
 class LiveDisplay(ABC):
-    """Shows the table while the block runs, and afterwards if it ``stays``. Without a terminal it prints lines."""
+    """Shows the table while the block runs. Without a terminal it prints lines."""
 
-    def __init__(self, *, stays: bool) -> None:
+    def __init__(self) -> None:
         self._console = Console(stderr=True, highlight=False)
-        self._live = Live(console=self._console, auto_refresh=False, transient=not stays)
+        self._live = Live(console=self._console, auto_refresh=False, transient=True)
 
     def __enter__(self) -> Self:
         """Show the table."""

@@ -35,12 +35,12 @@ def event_count(row: str, times: int) -> str:
     return count(times, _PLURAL.sub("", row_name(row), count=1), row_name(row))
 
 
-def missed_words(reach: Reach, where: str = "") -> str:
+def missed_words(reach: Reach) -> str:
     """Name the kinds of server events that a run did not see or could not measure; empty if there are none.
 
-    Example: ``Not seen: merges. Not measured: flushes.`` The text ``where`` follows the words "Not seen".
+    Example: ``Not seen: merges. Not measured: flushes.``
     """
-    parts = ((f"Not seen{where}", reach.not_seen()), ("Not measured", reach.not_measured()))
+    parts = (("Not seen", reach.not_seen()), ("Not measured", reach.not_measured()))
     return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)
 
 

@@ -226,7 +226,7 @@ def test_a_promise_about_a_fault_is_not_tested_without_faults(ended):
     assert code == ExitCode.UNKNOWN
     assert [row["verdict"] for row in rows.values()] == ["holds", "not tested", "not tested", "holds"]
     assert "--only" in rows["acknowledged-writes"]["reason"]
-    assert "--only transfers,timestamps`" in printed
+    assert "--only transfers,timestamps\n" in printed
     assert "holds, without faults" in printed
     assert "holds, without faults</span>" in page
     assert "faults were injected" not in page
