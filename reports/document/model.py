@@ -16,11 +16,9 @@ LONGEST_TEXT: Final = 4_000  # characters; only hostile input is longer, and the
 
 type Mark = Literal["", "good", "bad", "unsure", "dim"]
 
-_MARKS: Final[Mapping[str, Mark]] = frozendict(
-    dict.fromkeys(("valid", "holds", "holds, without faults", "held", "verified", "better"), "good")
-    | dict.fromkeys(("anomaly", "broken", "broken limit", "failed", "worse"), "bad")
-    | dict.fromkeys(("not applicable", "equal", "not judged"), "dim")
-)
+_GOOD: Final = ("valid", "holds", "holds, without faults", "held", "verified", "better")
+_BAD: Final = ("anomaly", "broken", "broken limit", "failed", "worse")
+_NEUTRAL: Final = ("not applicable", "equal", "not judged")
 
 
 class Level(IntEnum):
@@ -228,7 +226,9 @@ class Document:
 
 def verdict_text(verdict: str) -> Text:
     """Return a verdict, such as ``holds`` or ``anomaly``, with its mark."""
-    return Text(verdict, mark=_MARKS.get(verdict, "unsure"))
+    if verdict in _NEUTRAL:
+        return Text(verdict, mark="dim")
+    return Text(verdict, mark="good" if verdict in _GOOD else "bad" if verdict in _BAD else "unsure")
 
 
 def file_link(path: str | PurePath, anchor: str = "") -> str:

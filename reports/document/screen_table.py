@@ -28,7 +28,8 @@ type _Cell = list[_Paragraph]
 
 def mark_of(words: Words, level: Level) -> Mark:
     """Return the first mark among these words. A terminal colours all of them."""
-    return next((text.mark for text in pieces(words, level) if text.mark and not text.is_aside), "")
+    marked = [text for text in pieces(words, level) if text.mark and not text.is_aside]
+    return marked[0].mark if marked else ""
 
 
 def table_lines(table: Table, level: Level) -> Iterator[Line]:
