@@ -6,7 +6,7 @@ from typing import Final
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.coincidences import coincidences, seconds
 from quorumquake.checkers.store.scans import RETURNED_KEY, SKIPPED_KEY, WrongKey, find_cases
-from quorumquake.harness.core.text import count, duration, listed
+from quorumquake.harness.core.text import abridged, count, duration, listed
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
@@ -103,8 +103,6 @@ def _when(reads: WrongReads) -> str:
 
 
 def _name_keys(keys: Sequence[int]) -> str:
-    names = [str(key) for key in keys[:_NAMED]]
-    if len(keys) > _NAMED:
-        names.append(f"{len(keys) - _NAMED:,} more")
+    names = abridged([str(key) for key in keys], _NAMED)
     noun = "keys" if len(keys) > 1 else "key"
     return f"{noun} {listed(names)}"

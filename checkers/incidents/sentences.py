@@ -17,7 +17,7 @@ from quorumquake.checkers.incidents.symptoms import (
 )
 from quorumquake.checkers.incidents.versions import Key, TracedVersions
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.text import count, duration, listed, printable, upper_first
+from quorumquake.harness.core.text import abridged, count, duration, listed, printable, upper_first
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.core.verdict import NamedStores
 from quorumquake.harness.history.faults import InjectedFault
@@ -218,9 +218,7 @@ class IncidentNarrator:
     def _keys(self, before: str, cases: Sequence[SymptomCase]) -> str:
         """Name the keys of the cases after the text ``before``: ``to accounts 1 and 4``. Empty if there are no keys."""
         keys = keys_of(cases)
-        names = [printable(key, 40) for key in keys[:_NAMED]]
-        if len(keys) > _NAMED:
-            names.append(f"{len(keys) - _NAMED:,} more")
+        names = abridged([printable(key, 40) for key in keys], _NAMED)
         noun = "account" if self._is_bank else "key"
         if len(keys) > 1:
             noun += "s"

@@ -12,7 +12,7 @@ import msgspec
 from quorumquake.checkers.invariants import Finding, Suspected, Undecided
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import SETTLE, Op
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import abridged, count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.stalls.settling import SettleResult
@@ -46,9 +46,7 @@ def find_stuck_locks(history: History) -> Iterator[Finding]:
             facts = Facts(stored_keys=(survivor.lock.key,), transactions=(survivor.lock.start_ts,))
             yield "surviving-lock", [completion.index], f"{survivor.lock} has survived {resolves}", facts
     if result.unsettled:
-        named = result.unsettled[:MOST_NAMED]
-        if more := len(result.unsettled) - len(named):
-            named.append(f"and {more} more")
+        named = abridged(result.unsettled, MOST_NAMED, "and ")
         waited_s = (completion.time - invocation.time) / SECOND
         raise Suspected(f"the healed cluster did not settle in {waited_s:.0f} s: {'; '.join(named)}")
 

@@ -140,7 +140,7 @@ class _RegisterReads(_AcknowledgedReads):
         reader = ops.txn[rows]
         writer = wrote.txn[wrote.seen[rows]]
         is_possible = (txns.status[writer] != FAIL_CODE) & (txns.invocation[writer] < txns.completion[reader])
-        rows = self._of_values = rows[is_possible & (writer != reader)]
+        rows = rows[is_possible & (writer != reader)]
         seen = wrote.seen[rows]
         self._committed = self.acknowledged[wrote.txn]  # by when each write had provably committed
         np.minimum.at(self._committed, seen, self.acknowledged[ops.txn[rows]])

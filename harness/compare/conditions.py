@@ -8,7 +8,7 @@ import msgspec
 from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, LABELS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.credentials import without_secrets
-from quorumquake.harness.core.text import count, duration, listed, printable
+from quorumquake.harness.core.text import abridged, count, duration, listed, printable
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.step_checks import order_words
@@ -85,11 +85,8 @@ def _settings(folder: RunFolder) -> list[str]:
 def _only_in(what: str, of_a: set[str], of_b: set[str]) -> list[str]:
     parts = []
     for side, only in (("A", sorted(of_a - of_b)), ("B", sorted(of_b - of_a))):
-        more = [f"{len(only) - _SHOWN} more"] if only[_SHOWN:] else []
-        if only:
-            parts.append(
-                f"only {side} has {listed([*(printable(difference, _LENGTH) for difference in only[:_SHOWN]), *more])}"
-            )
+        if differences := [printable(difference, _LENGTH) for difference in only]:
+            parts.append(f"only {side} has {listed(abridged(differences, _SHOWN))}")
     return [f"The runs differ in {what}: {'; '.join(parts)}."] if parts else []
 
 

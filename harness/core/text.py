@@ -86,6 +86,11 @@ def listed(words: Sequence[str], conjunction: str = "and") -> str:
     return f"{', '.join(first)} {conjunction} {last}" if first else last
 
 
+def abridged(words: Sequence[str], most: int, before: str = "") -> list[str]:
+    """Keep the first ``most`` words, and count the others after the text ``before``: ``["a", "b", "3 more"]``."""
+    return [*words[:most], f"{before}{len(words) - most:,} more"] if len(words) > most else list(words)
+
+
 def either(words: Sequence[str]) -> str:
     """Join words as alternatives: ``a, b or c``."""
     return listed(words, "or")

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.core.text import abridged, count, listed
 from quorumquake.harness.drill.folder import read_drill
 from quorumquake.harness.drill.row_pair import RowPair, payments_of
 from quorumquake.harness.drill.shifts import RELEVANT_SHARE, RISK
@@ -129,7 +129,7 @@ def _verdict(
 
 
 def _some(names: Sequence[str]) -> str:
-    return listed([*names[:_NAMED], *([f"{len(names) - _NAMED} more"] if names[_NAMED:] else [])])
+    return listed(abridged(names, _NAMED))
 
 
 def _where(rows: Sequence[ComparedFailure], judgement: str) -> str:

@@ -9,7 +9,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import WAIT_FOR, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.record import UnusableRecord
-from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.text import abridged, printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import InjectedFault, read_faults
@@ -41,8 +41,7 @@ class WrittenFaults(Feature):
         if missed := list(
             _failed_orders(entries, case) if self.spec.has_ordered_faults else self._failed_steps(entries, results)
         ):
-            more = [f"and {len(missed) - _NAMED} more"] if missed[_NAMED:] else []
-            results.verdicts.append(Verdict(NAME, "unknown", note="; ".join([*missed[:_NAMED], *more])))
+            results.verdicts.append(Verdict(NAME, "unknown", note="; ".join(abridged(missed, _NAMED, "and "))))
         return results
 
     def _failed_steps(self, entries: _Entries, results: Results) -> Iterator[str]:

@@ -30,11 +30,10 @@ from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import check_of
 from quorumquake.harness.system import machine_clock
-from quorumquake.harness.system.children import Child, Frames, frame
+from quorumquake.harness.system.children import Child, frame
 lazy from quorumquake.harness.lab.command import run_lab
 
 _POLL_S: Final = 0.5
-_BLOCK: Final = 1 << 16  # bytes
 
 
 class Lab:
@@ -159,7 +158,7 @@ class _LabProcess:
     """The process of a lab. It sends the address and then the end of the run, or else an error."""
 
     def __init__(self, workload: str | None, typed: Mapping[str, Any]) -> None:
-        task = frame(pickle.dumps((workload, typed)))
+        task = pickle.dumps((workload, typed))
         self._child = Child.spawn(_serve, start_new_session=True)  # Ctrl-C reaches only this process
         self._messages: list[bytearray] = []
         self._child.connection.sendall(task)
@@ -212,11 +211,8 @@ def _serve(connection: socket.socket) -> None:
         return done.code
 
     try:
-        frames = Frames()
-        while not (tasks := list(frames.feed(block := connection.recv(_BLOCK)))):
-            if not block:
-                return
-        workload, typed = pickle.loads(tasks[0])  # noqa: S301 (from the program that started this process)
+        with connection.makefile("rb") as task:
+            workload, typed = pickle.load(task)  # noqa: S301 (from the program that started this process)
         page = {name: typed.pop(name) for name in LAB_PAGE if name in typed}
         run_lab(lab_spec(workload, typed, {}), carry_out, **page)
     except BaseException as error:  # noqa: BLE001 (the caller raises it)

@@ -56,11 +56,6 @@ class ChangedFile(msgspec.Struct, frozen=True):
     is_deleted: bool = False
 
     @property
-    def changed(self) -> int:
-        """The number of added and removed lines."""
-        return sum(edit.added + len(edit.removed) for edit in self.edits)
-
-    @property
     def added(self) -> list[int]:
         """The numbers of the added lines in the new file."""
         return [number for edit in self.edits for number in range(edit.line, edit.line + edit.added)]

@@ -12,7 +12,7 @@ import msgspec
 from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import abridged, count
 from quorumquake.reports.campaigns.cases import cases_of
 from quorumquake.reports.campaigns.conclusion import Conclusion
 from quorumquake.reports.campaigns.findings import finding_notes, known_notes
@@ -150,8 +150,7 @@ def _caveats(outcomes: Sequence[RunOutcome]) -> Iterator[Note]:
 
 def _facts(result: SuiteResult, bad: Sequence[str]) -> Iterator[Block]:
     runs = list(result.runs.values())
-    more = [f"and {len(bad) - _NAMED_RUNS:,} more"] if bad[_NAMED_RUNS:] else []
-    yield Fact("not valid", "; ".join([*bad[:_NAMED_RUNS], *more]))
+    yield Fact("not valid", "; ".join(abridged(bad, _NAMED_RUNS, "and ")))
     anomalies = Counter(name for run in runs for name in run.anomalies).most_common()
     yield Fact("found", ", ".join(f"{name} in {count(times, 'run')}" for name, times in anomalies), level=Level.SUMMARY)
     yield Fact("tested", result.tested)

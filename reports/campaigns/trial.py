@@ -8,7 +8,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.text import abridged, listed
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.reach import Reach
 from quorumquake.harness.records.results import AcceptedAnomaly
@@ -131,8 +131,7 @@ def verdict_counts(verdicts: Mapping[str, int], found: Sequence[str] = ()) -> st
     ``found`` has the names of the anomalies.
     """
     names = list(dict.fromkeys(found))
-    more = [f"{len(names) - _NAMED} more"] if len(names) > _NAMED else []
-    which = f" ({listed([*names[:_NAMED], *more])})" if names else ""
+    which = f" ({listed(abridged(names, _NAMED))})" if names else ""
     words = {**_COUNTED, "anomaly": _COUNTED["anomaly"] + which}
     ordered = dict.fromkeys([*words, *verdicts])  # a tally of a later release may have other verdicts
     return listed([

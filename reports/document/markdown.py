@@ -72,7 +72,7 @@ def _block(block: Block, depth: int) -> Iterator[str]:
         case Command():
             yield f"- {_label(block.name)}{_code_span(block.text)}"
         case Bullets():
-            yield "\n".join(f"{'1.' if block.is_numbered else '*'} {_words(item)}" for item in block.items)
+            yield "\n".join(f"* {_words(item)}" for item in block.items)
         case Code():
             text = "\n".join(printable(line.expandtabs(2), LONGEST_TEXT) for line in block.lines)
             fence = _backticks(text, least=3)

@@ -102,7 +102,6 @@ class Bullets(_Part):
     """A list."""
 
     items: Sequence[Words]
-    is_numbered: bool = False
 
 
 @dataclass(frozen=True)

@@ -121,10 +121,9 @@ def _block(block: Block, before: Block | None, level: Level) -> Iterator[Line]:
         case Command():
             yield from _named(block.name, [printable(block.text, LONGEST_TEXT)], "")
         case Bullets():
-            for number, item in enumerate(block.items, start=1):
-                sign = f"{number}. " if block.is_numbered else "- "
-                for row, text in enumerate(wrap(plain(item, level), COLUMNS - len(sign))):
-                    yield [(" " * len(sign) if row else sign, ""), (text, mark_of(item, level))]
+            for item in block.items:
+                for row, text in enumerate(wrap(plain(item, level), COLUMNS - len("- "))):
+                    yield [("  " if row else "- ", ""), (text, mark_of(item, level))]
         case Code():
             yield from ([(f"  {printable(text.expandtabs(2), LONGEST_TEXT)}", "")] for text in block.lines)
 

@@ -38,8 +38,8 @@ _NOTES: Final = 5  # on the first screen
 _BAD_RUNS: Final = 3  # at the top of the page
 
 
-def drill_document(result: DrillResult, name: str = "drill") -> Document:
-    """Return the verdict, the table and whatever qualifies it. ``name`` begins the names of its cases."""
+def drill_document(result: DrillResult) -> Document:
+    """Return the verdict, the table and whatever qualifies it."""
     lines = lines_of(result.repeats, result.rows)
     general = [Note("note", remark, lines=3) for remark in general_remarks(result.repeats, result.notes)]
     notes = [*general, *remark_notes(lines)]
@@ -60,7 +60,7 @@ def drill_document(result: DrillResult, name: str = "drill") -> Document:
         result.headline,
         result.code,
         blocks,
-        cases=drill_cases(name, result),
+        cases=drill_cases("drill", result),
         about=["drill", "what each failure costs"],
         report=result.page,
         footer=f"The report has {count(len(notes) - _NOTES, 'more note')}." if notes[_NOTES:] else "",

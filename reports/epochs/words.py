@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.checkers.epochs import old_data
-from quorumquake.harness.core.text import count, length, listed
+from quorumquake.harness.core.text import abridged, count, length, listed
 from quorumquake.harness.records.results import Results
 
 EPOCHS: Final = "epochs"  # the checker that says whether all epochs are there, and were closed
@@ -37,5 +37,4 @@ def epoch_lines(results: Results) -> list[str]:
 
 
 def _named(numbers: Sequence[int]) -> str:
-    more = [f"{len(numbers) - _NAMED:,} more"] if len(numbers) > _NAMED else []
-    return listed([*map(str, numbers[:_NAMED]), *more])
+    return listed(abridged([str(number) for number in numbers], _NAMED))

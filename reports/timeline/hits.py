@@ -15,7 +15,7 @@ import msgspec
 
 from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.text import instant, printable
+from quorumquake.harness.core.text import abridged, instant, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.request_notes import afterwards_in, fault_phrase, note_phrase, request_notes
@@ -87,10 +87,8 @@ class HitFinder:
                 raft.setdefault(fault, words)
         if len(noted) > len(phrases):  # the trace lacks some; the history has them without store and region
             phrases = [note_phrase(*note) for note in noted]
-        if len(phrases) > _LISTED:
-            phrases[_LISTED:] = [f"and {len(phrases) - _LISTED:,} more"]
         return Hits(
-            [printable(phrase, _TEXT) for phrase in phrases],
+            [printable(phrase, _TEXT) for phrase in abridged(phrases, _LISTED, "and ")],
             [(fault, printable(words, _TEXT)) for fault, words in raft.items()],
         )
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from quorumquake.checkers.outages.writes import WriteOutage
 from quorumquake.checkers.run.stats import NOTABLE_NS, Outage, with_causes
 from quorumquake.checkers.run.write_outages import write_outage_in
-from quorumquake.harness.core.text import count, duration, listed, period, printable
+from quorumquake.harness.core.text import abridged, count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
@@ -97,7 +97,7 @@ def earlier_outage_words(results: Results) -> str:
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:
     """List faults with their targets: ``kill of kv1 and partition of 8 nodes``; empty without faults."""
     names = list(dict.fromkeys(_fault_name(fault) for fault in faults))
-    return listed([*names[:_NAMES], *([f"{len(names) - _NAMES} more"] if len(names) > _NAMES else [])])
+    return listed(abridged(names, _NAMES))
 
 
 def _fault_name(fault: InjectedFault | FaultSpan) -> str:
@@ -227,7 +227,7 @@ def _value(value: Any) -> str:
 
 def _several(words: list[str]) -> str:
     """List the words, at most ``_ITEMS`` of them."""
-    return listed(words) if len(words) <= _ITEMS else f"{', '.join(words[:_ITEMS])} and {len(words) - _ITEMS} more"
+    return listed(abridged(words, _ITEMS))
 
 
 def _name(key: str) -> str:

@@ -20,7 +20,7 @@ from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.stalls.checker import PROBING
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.op import CommitMode, ServedAs
-from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
+from quorumquake.harness.core.text import abridged, count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Doubt, Incident, Verdict
 from quorumquake.harness.history.faults import InjectedFault
@@ -214,7 +214,7 @@ def planned_faults(nemeses: Sequence[str], *, details: bool) -> str:
         return "no faults"
     if details or len(nemeses) <= _NEMESES + 1:
         return f"faults: {', '.join(nemeses)}"
-    return f"faults: {', '.join(nemeses[:_NEMESES])} and {len(nemeses) - _NEMESES} more"
+    return f"faults: {listed(abridged(nemeses, _NEMESES))}"
 
 
 def left_out_words(names: Sequence[str]) -> str:

@@ -62,9 +62,9 @@ def test_each_form_of_git_gives_the_same_files(repository, command):
     files = {file.path: file for file in diff.files}
     assert set(diff.paths) == PATHS
     assert files["src/lib.rs"].edits == (Edit(2, 1), Edit(4, 0, ("-- c",)), Edit(5, 1, ("e",)))
-    assert (files["src/lib.rs"].added, files["src/lib.rs"].changed, files["src/lib.rs"].lines[2]) == ([2, 5], 4, "++ B")
+    assert (files["src/lib.rs"].added, files["src/lib.rs"].lines[2]) == ([2, 5], "++ B")
     assert [path for path, file in files.items() if file.is_deleted] == ["gone.rs"]
-    assert files["new name.rs"].changed == files["logo.png"].changed == 0
+    assert files["new name.rs"].edits == files["logo.png"].edits == ()
     assert msgspec.json.decode(msgspec.json.encode(diff), type=Diff) == diff
 
 
