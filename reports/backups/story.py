@@ -42,7 +42,7 @@ def _add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     story.sentence = gist_sentence(anomaly)
     story.logs = [line for line in lines if line.time >= since_ns and (not store or line.node == store)][-_LINES:]
     story.steps = [
-        Step(line.time, line.node, words, is_central=line in story.logs[-_CENTRAL:], is_from_log=True)
+        Step(line.time, line.node, words, is_central=line in story.logs[-_CENTRAL:])
         for line in story.logs
         for message, words in _EVENTS.items()
         if message in line.text

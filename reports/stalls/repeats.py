@@ -75,7 +75,7 @@ def add_repeats(story: Story, repeats: Iterable[Repeat], where: str = "") -> Non
         first, last = repeat.lines[0], repeat.lines[-1]
         what = f"logged {repeat.quote}, {len(repeat.lines):,} times until {instant(last.time)}"
         story.observed.append(repeat.sentence())
-        story.steps.append(Step(first.time, repeat.node, what, where, is_from_log=True))
+        story.steps.append(Step(first.time, repeat.node, what, where))
         texts = {line.text[: SEARCHED_TEXT - 1] for line in repeat.lines}
         story.logs = [line for line in story.logs if line.text[: SEARCHED_TEXT - 1] not in texts]
         story.logs += [StoryLine(line.time, line.node, printable(line.text, SEARCHED_TEXT)) for line in (first, last)]

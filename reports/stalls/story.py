@@ -101,9 +101,7 @@ def _follow(story: Story, lines: Sequence[StoryLine], other: int, stuck: int) ->
 def _add_events(story: Story, lines: Sequence[StoryLine], region: int) -> None:
     events = sorted(_events(lines))[-_EVENTS:]
     story.logs += lines[-_LINES:]
-    story.steps += [
-        Step(*event, f"region {region}", is_central=event in events[-_CENTRAL:], is_from_log=True) for event in events
-    ]
+    story.steps += [Step(*event, f"region {region}", is_central=event in events[-_CENTRAL:]) for event in events]
 
 
 def _events(lines: Sequence[StoryLine]) -> Iterator[tuple[int, str, str]]:

@@ -45,7 +45,7 @@ class RegionEvent(NamedTuple):
     def step(self, *, is_central: bool) -> Step:
         """Return the event as a row of the story's table."""
         where = f"region {self.region}"
-        return Step(self.time, self.node, self.change.value, where, is_central=is_central, is_from_log=True)
+        return Step(self.time, self.node, self.change.value, where, is_central=is_central)
 
 
 def lines_naming(

@@ -44,7 +44,6 @@ class Step(msgspec.Struct, frozen=True):
         answer: what the store answered, and when.
         fault: what the harness did to the request.
         is_central: whether a short version of the story needs it.
-        is_from_log: whether it restates a line of a server's log.
     """
 
     time: int
@@ -54,7 +53,6 @@ class Step(msgspec.Struct, frozen=True):
     answer: str = ""
     fault: str = ""
     is_central: bool = True
-    is_from_log: bool = False
 
 
 class VersionRow(msgspec.Struct, frozen=True):

@@ -54,7 +54,7 @@ def add_select(story: Story, anomaly: Anomaly, history: History, logs: NodeLogs 
         story.missing.append("This run has no logs of its servers, so the state of the in-memory engine is unknown.")
     where = f"region {region}"
     events = [event.step(is_central=True) for event in region_events(lines)]
-    events += [Step(time, store, f"in-memory engine: {state}", where, is_from_log=True) for time, state in states]
+    events += [Step(time, store, f"in-memory engine: {state}", where) for time, state in states]
     kind = kind_words(facts.kind)
     request = Step(
         call.time, label_of(call, anomaly.ops[0]), kind, f"{store}, {where}", f"wrong, by {instant(end.time)}"

@@ -117,7 +117,7 @@ def test_the_order_of_requests_and_events_suggests_one_cause(finding, cause):
     story = finding.story(*requests)
     assert [cause for cause in CAUSES if cause in " ".join(story.inferred)] == [cause]
     assert "seems" not in " ".join(story.observed)
-    assert sum(step.is_central for step in story.steps if not step.is_from_log) == len(requests)
+    assert sum(step.is_central for step in story.steps if not step.who.startswith("kv")) == len(requests)
     assert "kv3" not in {line.node for line in story.logs}
 
 
