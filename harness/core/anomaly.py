@@ -28,13 +28,17 @@ class Edge(msgspec.Struct, frozen=True):
     why: str
 
 
-class FaultSpan(msgspec.Struct, frozen=True):
-    """A fault and the time during which it was in force, in nanoseconds since the start of the run."""
+class FaultSpan(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A fault and the time during which it was in force, in nanoseconds since the start of the run.
+
+    A fault of the network with two sides or a direction has its ``links`` in words: ``kv1 <-> pd1, pd2``.
+    """
 
     kind: str
     targets: list[str]
     start_ns: int
     end_ns: int
+    links: str = ""
 
 
 class Anomaly(msgspec.Struct, frozen=True):

@@ -17,9 +17,10 @@ ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
 _LIMIT: Final = 400  # characters
 
 # C0 and C1 controls, zero-width and direction marks, separators, lone surrogates, non-characters.
-_UNSAFE: Final = re.compile(
-    "[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\uffff]|" + CI_COMMAND
-)
+_HIDDEN: Final = "\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\uffff"
+# Emoji, Persian and Indic words need a joiner or a non-joiner. After ASCII, it would only hide a difference.
+_NEEDED_JOINER: Final = f"[^ -~{_HIDDEN}][\u200c\u200d]"
+_UNSAFE: Final = re.compile(f"[{_HIDDEN}](?<!{_NEEDED_JOINER})|{CI_COMMAND}")
 
 
 def printable(value: Any, limit: int = _LIMIT) -> str:

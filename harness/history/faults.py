@@ -11,6 +11,7 @@ from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.links import link_words, links_in
 from quorumquake.harness.history.other_tools import importers
 from quorumquake.harness.history.request_notes import Note, afterwards_in, request_words
 
@@ -87,6 +88,11 @@ class InjectedFault(msgspec.Struct):
     def exceeds_assumptions(self) -> bool:
         """Whether the system does not promise to survive such a fault."""
         return kind_row(self.kind).beyond_assumptions
+
+    @property
+    def links(self) -> str:
+        """Its links in words, if it has two sides or a direction: ``kv1 <-> pd1, pd2``."""
+        return link_words(links_in(self.measured))
 
     @property
     def has_duration(self) -> bool:
@@ -173,9 +179,9 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
             active = in_force(faults, min(moments), max(moments))
             if active or unclear is None or unclear > max(moments):
                 spans = [
-                    FaultSpan(fault.kind, fault.targets, fault.start_ns, fault.end_ns)
+                    FaultSpan(fault.kind, fault.targets, fault.start_ns, fault.end_ns, fault.links)
                     if has_times
-                    else FaultSpan(fault.kind, fault.targets, 0, 0)
+                    else FaultSpan(fault.kind, fault.targets, 0, 0, fault.links)
                     for fault in active
                 ]
         requests = (_request_sentences(history, pairs, afterwards) if faults else []) or msgspec.UNSET

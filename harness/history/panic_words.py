@@ -35,6 +35,8 @@ _PANIC_RECORD: Final = re.compile(
 )
 # What Rust and C++ print when they abort.
 _ABORT: Final = re.compile(r"memory allocation of \d+ bytes failed|^\s*what\(\): .*")
+_FRAMES: Final = re.compile(r' ?(?:\[|,")(?:backtrace|stack)(?:=|":)"(.*?)(?:"\]|(?<!\\)"(?=[,}])|$)')  # text or JSON
+_AFTER_CUT: Final = re.compile(rf"(?<={re.escape(CUT)})(?=[ ,])")
 _LOGGER_ENDED: Final = "slog::Fuse Drain"  # the first panic ends the logger, so a thread that still uses it panics
 
 
@@ -99,6 +101,15 @@ def announces(line: str, panic: str) -> bool:
     """Return whether a line is the record that a program in Go has logged for this panic."""
     record = _PANIC_RECORD.search(line)
     return bool(record and (record["text"] or record["json"]) in TRACE.split(panic)[0])
+
+
+def split_backtrace(text: str) -> tuple[str, list[str]]:
+    """Return a text without the backtrace that a server has logged in one field, and the lines of that backtrace."""
+    if (field := _FRAMES.search(text)) is None:
+        return text, []
+    frames, *later_fields = _AFTER_CUT.split(field[1], maxsplit=1)  # a cut field has no closing quote
+    lines = [line.replace("\\t", "  ") for line in frames.split("\\n") if line.strip()]
+    return "".join([text[: field.start()], *later_fields, text[field.end() :]]), lines
 
 
 def _of_tikv(line: str) -> OwnWords:

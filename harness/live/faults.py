@@ -8,12 +8,11 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.run.server_exits import CRASH, ServerExits
 from quorumquake.harness.core.op import HEAL_ALL, REQUESTS, Op
-from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault, read_faults
-from quorumquake.harness.history.links import link_words, links_in
+from quorumquake.harness.history.links import links_in
 from quorumquake.harness.history.server_exits import START_S, ServerExit
 from quorumquake.harness.records.live import WINDOW_S, Fault
 from quorumquake.nemesis.active_faults import ActiveFault
@@ -21,7 +20,6 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.reports.words.faults import fault_names
 
 _MOST_ENDED: Final = 100  # faults in a snapshot, besides those that go on
-_TITLE: Final = 120  # characters
 
 
 @dataclass
@@ -130,9 +128,7 @@ class RecentFaults:
 
 def _title(course: _Course) -> str:
     fault = course.fault
-    links = links_in(fault.measured)
-    name = f"{fault.kind} of {link_words(links)}" if links else fault_names([fault])
-    return printable(name, _TITLE) + ("" if fault.verified or fault.error else " (not verified)")
+    return fault_names([fault]) + ("" if fault.verified or fault.error else " (not verified)")
 
 
 def _bears_on_exits(kind: str) -> bool:

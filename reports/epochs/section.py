@@ -15,6 +15,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.epochs.words import EPOCHS, epoch_lines, invalid_epochs
 from quorumquake.reports.figures.plots import FAILED, MUTED, OKAY, UNSURE, WRONG, add_legend, figure_of
@@ -78,19 +80,22 @@ def _cells(row: EpochRow) -> list[str]:
 
 def anomalies_of(results: Results) -> list[ShownAnomaly]:
     """Return the anomalies with their explanations for the report, beginning with the one for the headline."""
-    return [
-        ShownAnomaly(
-            *describe_anomaly(anomaly.name),
-            intro=upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: ")),
-            steps=[],
-            left_out=0,
-            conclusion="",
-            faults=in_force_words(anomaly),
-            rules_out=listed(anomaly.rules_out),
-            logs=[],
-        )
-        for anomaly in leading_first(results)
-    ]
+    return [_without_operations(anomaly) for anomaly in leading_first(results)]
+
+
+def _without_operations(anomaly: Anomaly) -> ShownAnomaly:
+    intro, backtrace = split_backtrace(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    return ShownAnomaly(
+        *describe_anomaly(anomaly.name),
+        intro=upper_first(intro),
+        steps=[],
+        left_out=0,
+        conclusion="",
+        faults=in_force_words(anomaly),
+        rules_out=listed(anomaly.rules_out),
+        logs=[],
+        backtrace=backtrace,
+    )
 
 
 def slowest_faults(faults: Sequence[InjectedFault], most: int) -> list[InjectedFault]:

@@ -18,9 +18,18 @@ function passes(row, { name, value }) {
   if (!value) return true;
   if (name === "incident") return JSON.parse(row.dataset.incident ?? "[]").includes(value);
   if (name !== "text") return row.dataset[name] === value;
-  const text = (row.textContent ?? "").toLowerCase();
-  const words = value.toLowerCase().split(/\s+/);
+  const text = searchable(row.textContent ?? "");
+  const words = searchable(value).split(/\s+/);
   return words.every((word) => text.includes(word));
+}
+
+/**
+ * Prepare a text for the search: a number matches only as a whole, and "seed 7" is one word.
+ * @param {string} text
+ */
+function searchable(text) {
+  const joined = text.toLowerCase().replace(/seed[\s:=]+(?=\d)/g, "seed");
+  return joined.replace(/\d+/g, "<$&>");
 }
 
 function applyFilter() {

@@ -9,6 +9,7 @@ import msgspec
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.servers.node_logs import LogWindow, LogWindows
 from quorumquake.reports.upgrade.words import anomaly_words
@@ -34,6 +35,7 @@ class ShownAnomaly(msgspec.Struct):
         faults: when it happened, under which faults, and between which steps of an upgrade.
         rules_out: the consistency models that it breaks.
         logs: lines of the nodes' logs from that time.
+        backtrace: that of a crashed server, which ``intro`` omits.
         anchor: the address on the page, if it is the first anomaly of its name.
     """
 
@@ -46,6 +48,7 @@ class ShownAnomaly(msgspec.Struct):
     faults: str
     rules_out: str
     logs: list[LogWindow]
+    backtrace: list[str]
     anchor: str = ""
 
     @property
@@ -90,14 +93,16 @@ def _show_anomaly(
         named = views(history, anomaly.about.further_ops[:_STEPS], traces)
         steps += [(op, None) for index, op in named.items() if index not in {own.index for own, _ in steps if own}]
     steps = steps if number < _EXPLAINED else []
+    intro, backtrace = split_backtrace(_DESCRIPTION.sub("", intro) if steps else anomaly.explanation)
     return ShownAnomaly(
         title=f"{heading}: {listed(names)}" if names else heading,
         gloss=gloss,
-        intro=_DESCRIPTION.sub("", intro) if steps else anomaly.explanation,
+        intro=intro,
         steps=steps[:_STEPS],
         left_out=max(len(steps) - _STEPS, 0),
         conclusion=conclusion,
         faults=" ".join(filter(None, (in_force_words(anomaly), anomaly_words(anomaly, results)))),
         rules_out=listed(anomaly.rules_out),
         logs=logs.of_operations([op for op, _ in steps[:_STEPS] if op]),
+        backtrace=backtrace,
     )

@@ -10,6 +10,7 @@ from quorumquake.harness.core.text import (
     printable,
 )
 from quorumquake.harness.core.verdict import Anomaly, Incident
+from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.rules.section import rule_heading, rule_remarks, rule_sentence
 from quorumquake.reports.story.model import Story
@@ -93,7 +94,10 @@ def _add_other_incidents(page: Page, others: Sequence[Incident]) -> None:
 
 def _add_explanation(page: Page, anomaly: Anomaly) -> None:
     intro, conclusion = split_explanation(anomaly)
+    intro, backtrace = split_backtrace(intro)
     page.add(printable(intro, LONGEST_TEXT), indent=2)
+    for frame in backtrace:
+        page.add(printable(frame, LONGEST_NOTE), indent=4)
     for edge in anomaly.cycle[:_EDGES]:
         page.add(f"[{printable(edge.label, 12)}] {printable(edge.why, LONGEST_NOTE)}", indent=4)
     if len(anomaly.cycle) > _EDGES:

@@ -8,7 +8,7 @@ from quorumquake.harness.core.text import instant, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
-from quorumquake.harness.history.panic_words import CUT
+from quorumquake.harness.history.panic_words import CUT, split_backtrace
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.story.events import region_events, region_lines
@@ -21,8 +21,6 @@ _LINES: Final = 40
 _LONGEST_FRAME: Final = 700  # characters; the name of a function comes after its generic types
 _LONGEST_LINE: Final = 200_000  # characters
 _FRAMES: Final = 120  # lines of a backtrace
-_BACKTRACE: Final = re.compile(r'(?:\[|,")(?:backtrace|stack)(?:=|":)"(.*?)(?:"\]|(?<!\\)"[,}]|$)')  # text or JSON
-_AFTER_CUT: Final = re.compile(rf"(?<={re.escape(CUT)})[ ,].*")
 _ESCAPED_QUOTE: Final = re.compile(r'\\+"')
 
 
@@ -63,8 +61,6 @@ def _whole_line(end: ServerExit, logs: NodeLogs | None) -> list[str]:
 
 def _backtrace(end: ServerExit, logs: NodeLogs | None) -> list[str]:
     """Return the frames. TiKV logs them in a field of one line; Go and plain Rust print them after the panic."""
-    field = next(filter(None, map(_BACKTRACE.search, [*_whole_line(end, logs), *end.lines])), None)
-    following = end.lines[1:] if end.cause == "crash" else []
-    frames = _AFTER_CUT.sub("", field[1]).split("\\n") if field else following
-    shown = (frame.replace("\\t", "  ").expandtabs(2) for frame in frames[:_FRAMES] if frame.strip())
-    return [printable(frame, _LONGEST_FRAME) for frame in shown]
+    fields = (split_backtrace(line)[1] for line in [*_whole_line(end, logs), *end.lines])
+    frames = next(filter(None, fields), end.lines[1:] if end.cause == "crash" else [])
+    return [printable(frame.expandtabs(2), _LONGEST_FRAME) for frame in frames[:_FRAMES] if frame.strip()]

@@ -85,6 +85,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         "total": len(every),
         "overview": scene.overview(),
         "faults": scene.describe_faults(),
+        "serverAnomalies": scene.describe_server_anomalies(),
         "leaders": scene.describe_leaders(extras.leaders),
         "states": scene.describe_states(),
         "servers": describe_servers(extras.series, scene.origin, scene.end),

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import f_code
+from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.checkers.run.stats import clients_work
 from quorumquake.checkers.run.upgrade import UPGRADE
@@ -15,6 +16,7 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import READBACK
 from quorumquake.harness.core.text import count, lower_first, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
+from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History
@@ -77,6 +79,7 @@ class Scene:
             self.notes.append(f"The timeline's count includes {extra} of all accounts; the totals do not.")
         self._incidents = [(incident, self._find(incident.ops[:_OPS])) for incident in results.incidents[:_INCIDENTS]]
         anomalies = results.anomalies()
+        self._of_servers = _without_band(anomalies, results.incidents[:_INCIDENTS])[:_PROOFS]
         leading = [
             number for incident in results.incidents for number in incident.proof[:1] if 0 <= number < len(anomalies)
         ]
@@ -212,6 +215,14 @@ class Scene:
             for incident, ops in self._incidents
         ]
 
+    def describe_server_anomalies(self) -> list[tuple[int, int, str, str]]:
+        """Return the begin, end, heading and sentence of each crash or stall that no incident shows."""
+        return [
+            (begin - self.origin, end - self.origin, lower_first(describe_anomaly(anomaly.name)[0]), gist_sentence(anomaly))
+            for begin, end, anomaly in self._of_servers
+            if self.timed
+        ]
+
     def describe_proofs(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
         """Return the title, operations and edges of each anomaly, as ``Proof`` objects of types.d.ts.
 
@@ -248,6 +259,17 @@ class Scene:
             lanes = _share_lanes(begins[firsts].tolist(), lasts.tolist())
             titles = [""] * (max(lanes) + 1)
         return {"process": of_op.tolist(), "processes": names, "laneOf": lanes, "lanes": titles}
+
+
+def _without_band(anomalies: Sequence[Anomaly], incidents: Sequence[Incident]) -> list[tuple[int, int, Anomaly]]:
+    """Return the anomalies that neither an operation nor an incident marks, each after its begin and its end."""
+    marked = {(name, incident.start_ns, incident.end_ns) for incident in incidents for name in incident.anomalies}
+    return [
+        (anomaly.start_ns, anomaly.end_ns, anomaly)
+        for anomaly in anomalies
+        if anomaly.start_ns is not None and anomaly.end_ns is not None
+        if not anomaly.ops and (anomaly.name, anomaly.start_ns, anomaly.end_ns) not in marked
+    ]
 
 
 def _share_lanes(firsts: Sequence[int], lasts: Sequence[int]) -> list[int]:

@@ -21,6 +21,7 @@ from quorumquake.harness.records.results import Results
 _LIMIT: Final = 200  # characters of a plan
 _ITEMS: Final = 8  # values of a list
 _NAMES: Final = 3  # faults or nodes that are named
+_LINKS: Final = 60  # characters; a fault on more links is named by its targets
 _AT_ONCE_NS: Final = 200 * MILLISECOND  # an outage is dated from the last success, which precedes its fault
 _DEPTH: Final = 12  # levels of nested measurements
 _HUGE: Final = 1e15  # numbers from here on are not durations
@@ -101,6 +102,8 @@ def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:
 
 
 def _fault_name(fault: InjectedFault | FaultSpan) -> str:
+    if 0 < len(links := fault.links) <= _LINKS:
+        return f"{printable(fault.kind, 40)} of {printable(links)}"
     targets = [printable(target, 40) for target in fault.targets]
     nodes = listed(targets) if len(targets) <= _NAMES else f"{len(targets)} nodes"
     return f"{printable(fault.kind, 40)} of {nodes}" if targets else printable(fault.kind, 40)

@@ -115,3 +115,15 @@ def test_a_name_in_a_figure():
     name = '$a^$ <b> url(#x) id="'
     figure = plots.figure_of("name", "title", [1.0], lambda axes: axes.text(0, 0, name))
     assert name in ET.fromstring(figure).itertext()
+
+
+@pytest.mark.parametrize(
+    "text", ["\U0001f469\u200d\U0001f4bb", "\U0001f3f3\ufe0f\u200d\U0001f308", "\u0645\u06cc\u200c\u0631\u0648\u062f"]
+)
+def test_emoji_and_words_keep_their_joiners(text):
+    assert escaped(text) == text
+
+
+@pytest.mark.parametrize("text", ["\u200d\u00e9", "key\u200d1", "\u00e9\u200d\u200d", "\u00e9\u202e"])
+def test_a_joiner_that_only_hides_is_shown(text):
+    assert escaped(text).count("\\u20") == 1

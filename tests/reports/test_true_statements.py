@@ -6,7 +6,8 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Doubt, Incident, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
-from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.faults import faults_of, with_faults
+from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.pages.bug_links import with_bug_links
@@ -15,6 +16,7 @@ from quorumquake.reports.run.sections import list_steps
 from quorumquake.reports.story.focus import find_focus
 from quorumquake.reports.terminal.first_screen import fit_sentences
 from quorumquake.reports.timeline.scene import Scene
+from quorumquake.reports.words.faults import fault_names
 
 LINK = "https://github.com/tikv/raft-rs/issues/234"
 ENTRIES = [
@@ -73,3 +75,35 @@ def test_the_terminal_cuts_an_incident_at_the_end_of_a_sentence():
     assert fit_sentences(text, 40, 1) == ["kv3 answered at 31.028 s. …"]
     assert fit_sentences(text, 40, 2) == ["kv3 answered at 31.028 s. kv3 had been", "replaced as leader."]
     assert fit_sentences("No. kv3 had been replaced as leader.", 20, 1) == ["No. kv3 had been…"]
+
+
+def crashes():
+    """Return the results of a run in which kv4 and kv1 crash alike, as one incident."""
+    line = r'[FATAL] ["failed"] [backtrace="   0: set_panic_hook\n   1: scan ... [location=scan.rs:200]'
+    found = [
+        Anomaly("server-crash", [], f"the server {node} crashed: {line}", start_ns=at * SECOND, end_ns=at * SECOND)
+        for node, at in (("kv4", 5), ("kv1", 20))
+    ]
+    incident = Incident("other", "kv4 crashed.", start_ns=5 * SECOND, end_ns=5 * SECOND, anomalies=["server-crash"])
+    return Results(valid=False, exit_code=1, verdicts=[Verdict("servers", False, found)], incidents=[incident])
+
+
+def test_the_timeline_has_each_crash_once():
+    scene = Scene(HISTORY, crashes(), None)
+    assert [incident["span"][0] for incident in scene.describe_incidents({})] == [5 * SECOND]
+    assert [(begin, "kv1" in text) for begin, _, _, text in scene.describe_server_anomalies()] == [(20 * SECOND, True)]
+
+
+def test_each_backtrace_has_a_line_for_each_frame():
+    page = render_report(crashes(), HISTORY)
+    assert "hook\\n" not in page
+    assert page.count("<span>   0: set_panic_hook</span>") == page.count("[location=scan.rs:200]</p>") == 2
+
+
+def test_a_fault_on_one_link_is_named_by_that_link():
+    plan = {"id": 1, "targets": ["kv2"]}
+    done = {**plan, "evidence": {"verified": True, "measured": {LINKS: ["kv2>kv3", "kv3>kv2"]}}}
+    ops = [Op(0, at, "nemesis", "info", "start-partition", value) for at, value in ((1, plan), (2, done))]
+    history = History.from_ops([*ops, Op(0, 3, 0, "invoke", "read"), Op(0, 4, 0, "ok", "read")], PlainEncoder())
+    (anomaly,) = with_faults([Anomaly("stale-read", [2], "")], history)
+    assert fault_names(faults_of(history)) == fault_names(anomaly.faults) == "partition of kv2 <-> kv3"

@@ -191,7 +191,8 @@ export class Chart {
       paint.write(band.text, x + 4, band.y + band.height / 2, { room: length - 6, size: 10.5 });
     }
     for (const band of shown.filter((band) => band.form === "point")) {
-      paint.use("muted", band.faded ? 0.35 : 1).diamond(this.x(band.begin), band.y + band.height / 2, 4.5);
+      paint.use(band.colour === "bad" ? "bad" : "muted", band.faded ? 0.35 : 1);
+      paint.diamond(this.x(band.begin), band.y + band.height / 2, 4.5);
       if (shown.length > LABELLED_BANDS) continue;
       const later = shown.filter((other) => other !== band && other.y === band.y && other.end >= band.begin);
       const room = Math.min(width, ...later.map((other) => this.x(other.begin))) - this.x(band.begin) - 14;

@@ -80,12 +80,13 @@ function addRow(layout, text, bands) {
 
 /** @param {Layout} layout @param {Data} data */
 function addIncidents(layout, data) {
-  const bands = data.index.incidents.flatMap((incident) => {
+  const incidents = data.index.incidents.flatMap((incident) => {
     const span = spanOfIncident(data, incident);
-    if (!span) return [];
-    const [begin, end] = span;
-    const form = /** @type {const} */ ("solid");
-    return { begin, end, text: incident.kind, tip: incident.sentence, colour: "bad", form, faded: false };
+    return span ? [/** @type {const} */ ([...span, incident.kind, incident.sentence])] : [];
+  });
+  const bands = [...incidents, ...data.index.serverAnomalies].map(([begin, end, text, tip]) => {
+    const form = /** @type {Band["form"]} */ (begin < end ? "solid" : "point");
+    return { begin, end, text, tip, colour: "bad", form, faded: false };
   });
   bands.sort((a, b) => a.begin - b.begin);
   if (bands.length) addRow(layout, "incidents", bands);

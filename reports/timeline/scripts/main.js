@@ -198,10 +198,11 @@ export class Timeline {
 
   /** @param {View} view @param {number} visible */
   #status(view, visible) {
-    const { index, recordsNodes } = this.data;
+    const { index, nodes, recordsNodes } = this.data;
     if (this.#missing) return `The timeline has no operation ${this.#missing}.`;
     if (view.key && !index.keys.includes(view.key)) return `No operation in the timeline has the key ${view.key}.`;
     if (view.process && !index.processes.includes(view.process)) return `The timeline has no process ${view.process}.`;
+    if (view.node && !nodes.includes(view.node)) return `The timeline has no node ${view.node}.`;
     const passing = this.#passes.reduce((sum, passes) => sum + passes, 0);
     const noun = passing < this.data.size ? "matching operation" : "operation";
     const unfiltered = view.node && !recordsNodes ? "; they record no node" : "";

@@ -2,6 +2,7 @@
 
 import { describeRaftHits } from "./hits.js";
 import { describeFault } from "./layout.js";
+import { valuesAt } from "./series.js";
 import { button, count, duration, element, OUTCOMES, SECOND } from "./text.js";
 
 /** @import { Data } from "./data.js" */
@@ -125,6 +126,7 @@ export async function describeOperation(data, view, actions) {
   const faults = index.faults.filter(
     (fault) => !fault.failed && fault.begin <= end[op] && fault.end >= begin[op] && !met.includes(fault),
   );
+  const measured = valuesAt(index.servers, begin[op]).filter(([, values]) => values);
   const paragraph = (/** @type {string} */ text) => element("p", "", text);
   return [
     head,
@@ -142,6 +144,7 @@ export async function describeOperation(data, view, actions) {
       hits ? "Other faults at that time" : "Faults at that time",
       faults.slice(0, 20).map((fault) => paragraph(describeFault(data, fault))),
     ),
+    ...group("Servers at its start", measured.length ? [pairList("", measured)] : []),
     ...group("As recorded", rest.length ? [pairList("x-raw", rest)] : []),
   ];
 }

@@ -77,3 +77,19 @@ export function describeStrip(chart, x, y) {
   const value = level ? `${strip.measure.say(level[2])}, ${chart.data.period(level[0], level[1])}` : "not measured";
   return `${strip.measure.title}${strip.node && ` of ${strip.node}`}: ${value}`;
 }
+
+/**
+ * Return the title of each measure with its values at a time, for readers without a pointer.
+ * @param {Servers} servers @param {number} time @returns {[title: string, values: string][]}
+ */
+export function valuesAt({ busy, measures }, time) {
+  /** @type {Servers["measures"]} */
+  const all = [["busy", [["", busy]]], ...measures];
+  return all.map(([name, nodes]) => {
+    const values = nodes.flatMap(([node, levels]) => {
+      const level = levels.find(([begin, end]) => begin <= time && time <= end);
+      return level ? [`${node && `${node}: `}${MEASURES[name].say(level[2])}`] : [];
+    });
+    return [MEASURES[name].title, values.sort(byName).join("; ")];
+  });
+}

@@ -25,6 +25,8 @@ function valueOfField(data, name) {
 
 /** @param {Data} data @param {View} view */
 export function showFilters(data, view) {
+  const choices = [.../** @type {HTMLSelectElement} */ (part("node")).options];
+  if (!choices.some(({ value }) => value === view.node)) part("node").append(new Option(view.node)); // from the address
   for (const name of FILTERS) {
     if (valueOfField(data, name) !== view[name]) field(name).value = view[name];
     field(name).classList.toggle("x-set", view[name] !== "");

@@ -107,6 +107,8 @@ interface Index {
   /** The notes and the rates of a lab: the time, the kind and the text. */
   labMarks: [number, "note" | "rate", string][];
   incidents: Incident[];
+  /** The crashes and stalls that no incident shows. */
+  serverAnomalies: [begin: number, end: number, heading: string, sentence: string][];
   proofs: Proof[];
   /** The operations of the story. The page opens with the first of them in the panel. */
   opening: number[];

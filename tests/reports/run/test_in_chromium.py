@@ -234,6 +234,21 @@ def test_the_index_filters_by_the_address_and_by_its_fields(browse: Callable[...
     assert "<title>2 3 1 2 360 #text=SEED1+wrong-total&incident=Lost+writes</title>" in dom
 
 
+@pytest.mark.parametrize(("search", "seeds"), [("seed+7", "7"), ("Seed7+bank", "7"), ("seed+17", "17"), ("seed+2", "")])
+def test_the_index_finds_a_seed_and_no_other_number(browse: Callable[..., str], tmp_path: Path, search, seeds) -> None:
+    for seed in (7, 17, 70):
+        run = RunFolder.create(tmp_path / "runs", "bank", f"seed{seed}")
+        run.write_json(run.spec, made.spec(seed=seed))
+        run.write_json(run.results, made.results(True))
+    write_index(tmp_path / "runs", list(find_runs(tmp_path / "runs")))
+    probe = f"""<title></title><iframe src="runs/index.html#text={search}"></iframe><script>
+      onload = () => {{
+        const rows = [...frames[0].document.querySelectorAll('tr[data-run]:not([hidden])')];
+        document.title = `[${{rows.map((row) => row.textContent.match(/seed (\\d+)/)[1])}}]`;
+      }};</script>"""
+    assert f"<title>[{seeds}]</title>" in browse(probe, "--allow-file-access-from-files")
+
+
 def test_folded_parts_are_printed(browse: Callable[..., str]) -> None:
     history = History.from_ops(made.bank_run(6).ops(), BANK_ENCODER)
     page = made.page(made.results(False, verdicts=made.verdicts(made.cycle_of(history, 2))), history)

@@ -357,3 +357,12 @@ def test_a_drills_row_leads_to_the_series_and_a_gap_stays_empty(browser, tmp_pat
             page.mouse.move(*spot(page, share, page.locator("#x-chart").bounding_box()["height"] - 30))
             tips.append(text(page, "tip").removeprefix(f"Lag of {NODE}: "))
         assert tips == ["4 entries, 0.000 to 2.500 s", "0 entries, 2.500 to 5.000 s", "not measured"]
+        page.mouse.move(0, 0)
+        page.keyboard.press("n")
+        assert facts(page)["Lag"] == f"{NODE}: 4 entries"
+
+
+def test_a_node_in_the_address_shows_in_its_field_even_if_the_run_lacks_it(browser, report):
+    with visit(browser, f"{report.as_uri()}#node=kv9") as page:
+        assert "kv9" in text(page, "status")
+        assert page.locator("#x-node").input_value() == "kv9"
