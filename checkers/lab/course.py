@@ -1,4 +1,4 @@
-"""The course of a lab: its rates, its groups of faults, and the calm times between them. Times are in ns."""
+"""The course of a lab: its rates, its groups of faults, and the times without a fault. Times are in ns."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
@@ -9,10 +9,11 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.costs import Group
 from quorumquake.harness.records.orders import Rate
 
-CALM_NS: Final = 15 * SECOND  # it leaves 10 s, the shortest baseline of a drill
-_WARM_UP_NS: Final = 4 * SECOND  # new clients connect, and fill their caches of regions
-_MARGIN_NS: Final = SECOND  # a payment that is due just before a fault can meet it
-_LONGEST_NS: Final = 30 * SECOND  # the usual baseline of a drill
+_WARM_UP_NS: Final = 4 * SECOND  # before a baseline: new clients connect, and fill their caches of regions
+_MARGIN_NS: Final = SECOND  # after a baseline: a fault can delay a payment that was due just before it
+_SHORTEST_BASELINE_NS: Final = 10 * SECOND  # as in a drill
+_LONGEST_BASELINE_NS: Final = 30 * SECOND
+CALM_NS: Final = _WARM_UP_NS + _SHORTEST_BASELINE_NS + _MARGIN_NS  # the time without a fault that a baseline needs
 
 
 class Course(NamedTuple):
@@ -35,7 +36,7 @@ class Course(NamedTuple):
                 begin, end = max(since, times[at]), min(until, times[at + 1], time)
                 if end - begin >= CALM_NS:
                     end -= _MARGIN_NS
-                    found[changes[at].rate] = max(begin + _WARM_UP_NS, end - _LONGEST_NS), end
+                    found[changes[at].rate] = max(begin + _WARM_UP_NS, end - _LONGEST_BASELINE_NS), end
         return found
 
     def _changes(self) -> list[Rate]:

@@ -4,14 +4,22 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.lab.addresses import RunningLab, published
 from quorumquake.harness.lab.order_queue import ORDER_QUEUE, OrderQueue
 from quorumquake.harness.live.server import with_page
+from quorumquake.harness.live.snapshots import read_snapshot, write_snapshot
+from quorumquake.harness.records.costs import costs_of
+from quorumquake.harness.records.live import announcements_folder
 from quorumquake.harness.records.orders import Address
 from quorumquake.harness.run.plan import Plan, plan_run
+from quorumquake.reports.lab.words import final_cost
 from quorumquake.reports.words.verdicts import tested_cluster
 
 
@@ -36,8 +44,18 @@ def run_lab(
 
     def take_orders(address: Address) -> ExitCode:
         with published(RunningLab(address, title)), ORDER_QUEUE.set(queue), closing(queue):
-            return carry_out(plan, address)
+            code = carry_out(plan, address)
+        _show_final_costs(Path(spec.out))
+        return code
 
     return with_page(
         take_orders, Path(spec.out), port=port, metrics=metrics, orders=queue, idle_step="starting the lab"
     )
+
+
+def _show_final_costs(out: Path) -> None:
+    """Replace the provisional costs in the last snapshot by those of the check."""
+    if (announcements := announcements_folder()) and (last := read_snapshot(announcements)):
+        results = read_results(RunFolder(out / last.run))
+        if (costs := costs_of(results)) and costs.groups:
+            write_snapshot(announcements, replace(last, costs=[final_cost(group) for group in costs.groups]))

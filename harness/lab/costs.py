@@ -135,14 +135,14 @@ class LabCosts(RecordedCheck, ChoosesWatchedKeys, AmendsSnapshots):
                 self._so_far.discard_old()
 
     def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
-        costs: list[Cost] = []
         if not self._why_unknown:
             with self._guarded():
-                costs = self._so_far.costs()
-        if self._why_unknown and self._first_fault is not None:
-            why = sentence(self._why_unknown)
-            costs = [Cost([], "All faults", self._first_fault / SECOND, is_final=True, why_unknown=why)]
-        return replace(snapshot, costs=costs)
+                return replace(snapshot, costs=self._so_far.costs(), cost_warnings=self._so_far.warnings())
+        if self._first_fault is None:
+            return snapshot
+        why = sentence(self._why_unknown)
+        unknown = Cost([], "All faults", self._first_fault / SECOND, is_final=True, why_unknown=why)
+        return replace(snapshot, costs=[unknown])
 
     # The check.
 
@@ -167,12 +167,12 @@ def _measure(case: CheckCase) -> Costs:
     if folder and is_cut_short(folder, read_results(folder), COSTS.name):
         raise UnusableRecord(f"{COSTS.name} is incomplete")
     rates = [entry for entry in LAB.read(folder, history.attachments) if isinstance(entry, Rate)]
-    if not rates or not all(0 < each.rate <= 1e6 for each in rates):
+    if not rates or not all(0 < change.rate <= 1e6 for change in rates):
         raise UnusableRecord(f"{LAB.name} has no usable rate")
     costs = measure_lab(history, COSTS.read(folder, history.attachments), rates, case.workload, title_of)
     vacancies = readable(TAKEOVERS.read(folder, history.attachments))
     groups = [
-        replace(each, row=with_vacancies(each.row, vacancies, (each.start_ns, each.end_ns), is_drill=False))
-        for each in costs.groups
+        replace(group, row=with_vacancies(group.row, vacancies, (group.start_ns, group.end_ns), is_drill=False))
+        for group in costs.groups
     ]
     return replace(costs, groups=groups)

@@ -12,7 +12,7 @@ from quorumquake.checkers.drill.meter import CONTEXT_NS
 from quorumquake.checkers.drill.recent import Recent
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.lab.costs import Lab, fault_id
-from quorumquake.checkers.lab.course import Course
+from quorumquake.checkers.lab.course import CALM_NS, Course
 from quorumquake.checkers.outages.regions import NEVER
 from quorumquake.harness.core.load_rate import LoadRate
 from quorumquake.harness.core.op import HEAL_ALL, NEMESIS, READ, Op
@@ -30,13 +30,18 @@ _SHARE_OF_CORE: Final = 0.01
 MOST_PAYMENTS: Final = 50_000
 _LONGEST_NS: Final = 600 * SECOND
 _TOO_LONG: Final = "These faults last too long to be measured during the lab. The report will have their cost."
+_NO_BASELINE: Final = (
+    f"The cost of a fault that begins now stays unknown: its baseline needs {CALM_NS // SECOND} s without a fault"
+    " at the current rate."
+)
+_NOT_RECOVERED: Final = "The cluster has not recovered yet, so another rate leaves the cost of the last fault unknown."
 
 
 class CostsSoFar:
-    """Measures the ``groups``, a list that its owner keeps up to date.
+    """Measures the ``groups``, a list that the caller keeps up to date.
 
     Attributes:
-        record: its owner adds the changes of the cluster.
+        record: the caller adds the changes of the cluster to it.
     """
 
     def __init__(self, workload: NamesAccounts, rate: LoadRate, groups: Sequence[Group]) -> None:
@@ -80,6 +85,16 @@ class CostsSoFar:
             self._due = machine_clock.monotonic() + max((machine_clock.thread_time() - began) / _SHARE_OF_CORE, 1.0)
         return [*self._of_settled, *self._of_others]
 
+    def warnings(self) -> dict[str, str]:
+        """Return a sentence for each order that would now leave a cost unknown; see ``Snapshot.cost_warnings``."""
+        course = self._course()
+        open_group = next((group for group in self._groups[-1:] if not group.is_over), None)
+        start = open_group.start if open_group else self._now  # a further fault joins the open group
+        rate = course.rate_at(start)
+        if rate != course.rate_at(self._now) or rate.rate not in course.baselines(start):
+            return {"inject": _NO_BASELINE}
+        return {"rate": _NOT_RECOVERED} if open_group else {}
+
     def _last_faults(self) -> list[int]:
         return self._measured.faults if self._measured else []
 
@@ -108,7 +123,7 @@ class CostsSoFar:
         course = self._course()
         self._recent.keep({(since, NEVER), *(times for at in starts for times in course.baselines(at).values())})
         self._nemesis = [op for op in self._nemesis if op.time >= since]
-        del record.snapshots[: max(bisect_right(record.snapshots, since, key=lambda each: each.time) - 1, 0)]
+        del record.snapshots[: max(bisect_right(record.snapshots, since, key=lambda regions: regions.time) - 1, 0)]
         record.events = [event for event in record.events if event.time >= since]
         record.strains = [strain for strain in record.strains if strain.time >= since]
 

@@ -1,4 +1,4 @@
-"""Checks an order by the code that checks a scenario, and against the faults that are under way."""
+"""Validates an order of a lab as a step of a scenario, and against the faults that have not ended."""
 
 import contextlib
 import re
@@ -13,7 +13,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.op import WAIT_FOR
 from quorumquake.harness.core.planned import Order, PlannedFault, Wait
-from quorumquake.harness.core.text import count, length
+from quorumquake.harness.core.text import count, either, length, listed
 from quorumquake.harness.drill.majorities import raft_groups, without_writes
 from quorumquake.harness.feature import Run, WatchesCluster
 from quorumquake.harness.lab.menu import LONGEST_ON_HOSTS_NS, allows_clients, forms_of, from_form
@@ -30,11 +30,12 @@ from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.nemesis.step_checks import complete_order
 from quorumquake.nemesis.waits import require_visible
 
-_PLACE: Final = re.compile(r"^(: )?fault \d+( \(.*?\))?: ")  # of a step in its file
+_PLACE: Final = re.compile(r"^(: )?fault \d+( \(.*?\))?: ")  # the place of a step in its file; an order has none
+_ALL_STORES: Final = -1  # counts as one Raft group while the regions are unknown
 
 
 class Guards:
-    """The checks of a lab whose cluster has started. Each raises a UsageError, and changes nothing.
+    """The checks of a lab whose cluster has started. A check that fails raises a UsageError; none changes anything.
 
     Attributes:
         forms: the faults that the lab offers, by kind.
@@ -57,6 +58,9 @@ class Guards:
             raise UsageError(f"an order is carried out at once: omit {timed[0]}")
         if start + SHORTEST_NS > last_stop:
             raise UsageError("the lab is about to reach its time limit")
+        if CLIENTS in (table.get("on"), table.get("to")) and not self.forms[kind].on_link:
+            of_links = either([form.kind for form in self.forms.values() if form.on_link])
+            raise UsageError(f"{kind} cannot hit the clients: choose a server, or the fault {of_links}")
         given = from_form({**table, "kind": kind})
         with _naming(kind):
             faults = read_faults([given], [""], last_stop - start)
@@ -120,17 +124,18 @@ class Guards:
         """Return in words which groups lose their majority by this fault; empty if none does."""
         watch = self._run.features.get(WatchesCluster).live_watch
         regions = watch.regions if watch else []
-        groups = raft_groups(self._topology.pds, regions) | ({} if regions else {-1: self._topology.stores})
+        groups = raft_groups(self._topology.pds, regions) | ({} if regions else {_ALL_STORES: self._topology.stores})
 
         def without_majority(faults: Sequence[ActiveFault]) -> set[int]:
-            effects, stopped = [effect for active in faults for effect in active.effects], without_writes(faults)
+            effects = [effect for active in faults for effect in active.effects]
+            stopped = without_writes(faults)
             return {group for group, voters in groups.items() if voters and not has_majority(voters, effects, stopped)}
 
         lost = without_majority([*others, fault]) - without_majority(others)
-        parts = ["PD"] if PD_GROUP in lost else []
+        names = ["PD"] if PD_GROUP in lost else []
         if lost_regions := lost - {PD_GROUP}:
-            parts.append(count(len(lost_regions), "region") if regions else "the stores")
-        words = " and ".join(parts)
+            names.append(count(len(lost_regions), "region") if regions else "the stores")
+        words = listed(names)
         if lost and self._hosts and not self._hosts.hosts_file.majority:
             raise UsageError(f"this would leave {words} without a majority, which the hosts file does not allow")
         return words
@@ -152,7 +157,7 @@ def _aim(fault: ActiveFault) -> tuple[str, frozenset[object]]:
 
 @contextlib.contextmanager
 def _naming(what: str) -> Iterator[None]:
-    """Let an error begin with ``what``, instead of the place of a step."""
+    """Begin the message of an error with ``what``, instead of the place of a step."""
     try:
         yield
     except UsageError as error:

@@ -21,11 +21,14 @@ _POLL_S: Final = 0.2
 def give(order: LabOrder, port: int | None) -> ExitCode:
     """Give an order, and print the answer. If the lab asks first, so does a terminal."""
     address = find_lab(port)
+    before = client.view_of(address).running
     answer = client.send(address, order)
     if answer.outcome == "confirm" and isinstance(order, Inject):
         _require_agreement(answer.text)
         answer = client.send(address, msgspec.structs.replace(order, confirmed=True))
     show(answer.text)
+    if before and (warning := before[0].cost_warnings.get(str(order.__struct_config__.tag))):
+        say(f"warning: {warning}")
     return ExitCode.VALID
 
 

@@ -24,7 +24,7 @@ from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.live.faults import RecentFaults
 from quorumquake.harness.live.load import RecentLoad
 from quorumquake.harness.live.servers import RecentServers
-from quorumquake.harness.live.snapshots import remove_snapshot, write_snapshot
+from quorumquake.harness.live.snapshots import retire_snapshot, write_snapshot
 from quorumquake.harness.records.borders import Borders
 from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
@@ -121,7 +121,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
         return machine_clock.monotonic() >= self._due
 
     def close(self) -> None:
-        remove_snapshot(self._folder)
+        retire_snapshot(self._folder)
 
     def _guarded[*Ts](self, work: Callable[[*Ts], None], *arguments: *Ts) -> None:
         try:

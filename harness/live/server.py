@@ -18,8 +18,8 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe
 from quorumquake.harness.live.server_board import Board
 from quorumquake.harness.live.server_routes import Orders, Site
+from quorumquake.harness.records.live import ANNOUNCEMENTS
 from quorumquake.harness.records.orders import LOOPBACK, Address
-from quorumquake.harness.run.announcement import ANNOUNCEMENTS
 from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.terminal.console import say

@@ -15,7 +15,7 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.live import EndedRun, Snapshot, View
-from quorumquake.harness.run.announcement import BROKEN_LIMITS, CHECKING, Announcement
+from quorumquake.harness.run.announcement import BROKEN_LIMITS, CHECKING, SUFFIX, Announcement
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.index.page import find_runs
@@ -71,7 +71,8 @@ class Board:
                 return View(served_at=now, phase="running", running=[*running.values()], earlier=earlier)
             folder, step = next(iter(steps.items()), (None, self._idle_step))
             is_late = step == CHECKING or folder in self._had_snapshot or bool(self._ended and not steps)
-            return View(served_at=now, phase="checking" if is_late else "starting", step=step, earlier=earlier)
+            phase = "checking" if is_late else "starting"
+            return View(served_at=now, phase=phase, step=step, last=read_snapshot(self._announcements), earlier=earlier)
 
     def snapshots(self) -> list[Snapshot]:
         """Return the latest snapshot of each run in progress."""
@@ -86,7 +87,7 @@ class Board:
     def _steps(self) -> dict[Path, str]:
         """Return the step of each run in progress by its folder, the oldest first, and note those that have ended."""
         steps: dict[Path, str] = {}
-        for file in self._announcements.glob("*.json"):
+        for file in self._announcements.glob(f"*{SUFFIX}"):
             if not (run := read_if_sound(file, Announcement)):
                 continue
             folder = Path(os.fsdecode(run.folder))
@@ -128,8 +129,10 @@ class Board:
             result = None
         step = sentence or ("" if result else f"The command has ended with exit code {code:d}: {self._why(code)}.")
         others = [run for run in earlier if run is not result]
-        now = machine_clock.time()
-        return View(served_at=now, phase="ended", step=step, result=result, earlier=others, exit_code=int(code))
+        now, last = machine_clock.time(), read_snapshot(self._announcements)
+        return View(
+            served_at=now, phase="ended", step=step, last=last, result=result, earlier=others, exit_code=int(code)
+        )
 
     def _why(self, code: ExitCode) -> str:
         """Return the verdict of the command. Exit code 1 stands for an anomaly and for a broken limit."""
@@ -147,7 +150,7 @@ class Board:
 def _newest(folders: set[Path]) -> list[Path]:
     """Return the latest folders that still exist: a search removes those of most runs. Names begin with the time."""
     newest: list[Path] = []
-    for folder in sorted(folders, key=lambda each: (each.name, each), reverse=True):
+    for folder in sorted(folders, key=lambda path: (path.name, path), reverse=True):
         if len(newest) < MOST_EARLIER and folder.is_dir():
             newest.append(folder)
     return newest

@@ -8,7 +8,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import read_if_sound
-from quorumquake.harness.records.live import Snapshot
+from quorumquake.harness.records.live import Snapshot, announcements_folder
 
 LIVE: Final = "live.json"
 _DRAFT: Final = f".{LIVE}"
@@ -34,8 +34,10 @@ def write_snapshot(folder: Path, snapshot: Snapshot) -> None:
         (folder / _DRAFT).replace(folder / LIVE)
 
 
-def remove_snapshot(folder: Path) -> None:
-    """Remove the snapshot, because the run has ended."""
+def retire_snapshot(folder: Path) -> None:
+    """Remove the snapshot of a run that has ended. If the command has a page, that keeps a copy."""
+    if (announcements := announcements_folder()) and (snapshot := read_snapshot(folder)):
+        write_snapshot(announcements, snapshot)
     for name in (LIVE, _DRAFT):
         with contextlib.suppress(OSError):
             (folder / name).unlink()

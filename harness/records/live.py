@@ -3,11 +3,19 @@
 Times are seconds on the history's clock, unless their name says otherwise. None means "not measured".
 """
 
+import os
+from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
 WINDOW_S: Final = 300  # the length of the timeline
+ANNOUNCEMENTS: Final = "QUORUMQUAKE_ANNOUNCEMENTS"  # the variable with the folder of ``harness.run.announcement``
+
+
+def announcements_folder() -> Path | None:
+    """Return the folder that the page of this command reads; None if the command has no page."""
+    return Path(folder) if (folder := os.environ.get(ANNOUNCEMENTS)) else None
 
 
 class Node(msgspec.Struct, frozen=True):
@@ -107,7 +115,7 @@ class Cost(msgspec.Struct, frozen=True):
     Attributes:
         figures: the names of the drill's columns, each with its text.
         is_final: False while the figures may change.
-        why_unknown: a sentence, if figures are missing.
+        why_unknown: a sentence, if figures are missing or need a remark.
     """
 
     faults: list[int]
@@ -142,6 +150,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
         totals: the operations since the start, by ``ok``, ``failed`` and ``info``.
         more_regions: how many are left out of ``regions``. Those without writes are the last to be left out.
         costs: the latest ones; empty outside a lab.
+        cost_warnings: a sentence for each order (``inject`` or ``rate``) that would now leave a cost unknown.
         more_findings: how many came after those in ``findings``.
     """
 
@@ -165,6 +174,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     more_regions: int = 0
     series: list[Series] = []
     costs: list[Cost] = []
+    cost_warnings: dict[str, str] = {}
     findings: list[Finding] = []
     more_findings: int = 0
 
@@ -193,6 +203,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         step: what the command does while no run is in progress, such as starting the cluster; or why it has failed.
         takes_orders: True in a lab, until it ends.
         running: a command with several workers has several runs.
+        last: while no run is in progress, the final snapshot of the latest one.
         result: the verdict of a lab or a single run, once ``phase`` is ``ended``.
         earlier: the latest runs of the folder, the newest first.
         exit_code: that of the command, once ``phase`` is ``ended``.
@@ -204,6 +215,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     takes_orders: bool = False
     running: list[Snapshot] = []
+    last: Snapshot | None = None
     result: EndedRun | None = None
     earlier: list[EndedRun] = []
     exit_code: int | None = None

@@ -83,6 +83,7 @@ class FormField(msgspec.Struct, frozen=True):
     default: str = ""
     choices: list[str] = []
     hint: str = ""
+    label: str = ""
 
 
 class Form(msgspec.Struct, frozen=True):

@@ -16,17 +16,18 @@ import msgspec
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.records.live import announcements_folder
 
-ANNOUNCEMENTS: Final = "QUORUMQUAKE_ANNOUNCEMENTS"  # the variable
 CHECKING: Final = "checking the history"
+SUFFIX: Final = ".run"  # of the file of each run in that folder
 BROKEN_LIMITS: Final = "broken-limits.txt"  # in that folder, with one on each line
 
 
 def announce_broken_limits(limits: Iterable[str]) -> None:
     """Tell the page, if the command has one, which limits it has broken. The runs themselves may all be valid."""
-    if folder := os.environ.get(ANNOUNCEMENTS):
+    if folder := announcements_folder():
         with contextlib.suppress(OSError):
-            Path(folder, BROKEN_LIMITS).write_text("\n".join(printable(limit, 400) for limit in limits), "utf-8")
+            (folder / BROKEN_LIMITS).write_text("\n".join(printable(limit, 400) for limit in limits), "utf-8")
 
 
 class Announcement(msgspec.Struct, frozen=True):
@@ -42,7 +43,7 @@ class Announcer(Watcher):
     """Keeps the announcement of a run up to date, and passes all progress on. Always ``close`` it."""
 
     def __init__(self, announcements: Path, run_folder: Path, watcher: Watcher) -> None:
-        self._file = announcements / f"{secrets.token_hex(8)}.json"
+        self._file = announcements / f"{secrets.token_hex(8)}{SUFFIX}"
         self._folder = os.fsencode(run_folder.absolute())
         self._watcher = watcher
         self._write("starting the cluster")

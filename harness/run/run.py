@@ -4,7 +4,6 @@ Whatever fails on the way, the operations recorded until then are judged: an ano
 """
 
 import dataclasses
-import os
 import traceback
 from collections.abc import Sequence
 from contextlib import closing
@@ -32,8 +31,9 @@ from quorumquake.harness.feature.rare_hooks import SavesEvidence
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.records.live import announcements_folder
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announcer
+from quorumquake.harness.run.announcement import CHECKING, Announcer
 from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
@@ -70,10 +70,10 @@ def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
     watcher = watcher or Watcher()
     folder = RunFolder.create(Path(spec.out), plan.workload.name, f"seed{spec.seed}")
     watcher.say(f"recording to {folder.path}")
-    if not (announcements := os.environ.get(ANNOUNCEMENTS)):
+    if not (announcements := announcements_folder()):
         return _run_in(folder, plan, watcher)
     watched = msgspec.structs.replace(plan, spec=dataclasses.replace(spec, live=True))
-    with closing(Announcer(Path(announcements), folder.path, watcher)) as announcer:
+    with closing(Announcer(announcements, folder.path, watcher)) as announcer:
         return _run_in(folder, watched, announcer)
 
 

@@ -12,11 +12,11 @@ from quorumquake.checkers.run.outline import EpochRow, Outline
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.harness.core.text import duration, listed, upper_first
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.panic_words import split_backtrace
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.epochs.words import EPOCHS, epoch_lines, invalid_epochs
 from quorumquake.reports.figures.plots import FAILED, MUTED, OKAY, UNSURE, WRONG, add_legend, figure_of

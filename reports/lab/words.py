@@ -5,6 +5,8 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Final
 
+from msgspec import structs
+
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
@@ -30,7 +32,7 @@ def sentence(phrase: str) -> str:
     return f"{upper_first(printable(phrase, 400))}."
 
 
-def live_cost(cost: GroupCost, *, is_final: bool) -> Cost:
+def live_cost(cost: GroupCost, *, is_final: bool, is_audited: bool = False) -> Cost:
     """Return the cost of a group in a running lab. Only the audit finds the lost and the committed payments."""
     row, start = cost.row, cost.start_ns / SECOND
     if not is_final and cost.baseline and cost.end_ns < cost.start_ns + _TOO_EARLY_NS:
@@ -41,12 +43,20 @@ def live_cost(cost: GroupCost, *, is_final: bool) -> Cost:
         return Cost(cost.faults, row.title, start, is_final=is_final, why_unknown=sentence(row.why))
     figures = []
     for column, cell in line_of(row).cells.items():
-        text = AT_THE_END if column == "lost" else NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
+        text = NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
+        if column == "lost" and not is_audited:
+            text = AT_THE_END
         figures.append((
             upper_first(COLUMNS[column].title),
             f"{text}, {cell.note}" if cell.note.endswith(FORCED) else text,
         ))
     return Cost(cost.faults, row.title, start, figures, is_final)
+
+
+def final_cost(cost: GroupCost) -> Cost:
+    """Return the cost of a group after the check, with the remarks that qualify its figures."""
+    final = live_cost(cost, is_final=True, is_audited=True)
+    return structs.replace(final, why_unknown=final.why_unknown or " ".join(cost.row.remarks))
 
 
 def cost_lines(groups: Sequence[GroupCost]) -> list[Line]:
@@ -58,6 +68,6 @@ def cost_lines(groups: Sequence[GroupCost]) -> list[Line]:
             title = f"No fault, {rate:,g} payments a second"
             lines.append(replace(baseline_line(baselines), name=f"baseline, {rate:g}/s", title=title))
         lines += [
-            replace(line_of(each.row), title=f"{each.row.title}, at {each.start_ns // SECOND:,} s") for each in own
+            replace(line_of(group.row), title=f"{group.row.title}, at {group.start_ns // SECOND:,} s") for group in own
         ]
     return lines

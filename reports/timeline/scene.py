@@ -218,7 +218,12 @@ class Scene:
     def describe_server_anomalies(self) -> list[tuple[int, int, str, str]]:
         """Return the begin, end, heading and sentence of each crash or stall that no incident shows."""
         return [
-            (begin - self.origin, end - self.origin, lower_first(describe_anomaly(anomaly.name)[0]), gist_sentence(anomaly))
+            (
+                begin - self.origin,
+                end - self.origin,
+                lower_first(describe_anomaly(anomaly.name)[0]),
+                gist_sentence(anomaly),
+            )
             for begin, end, anomaly in self._of_servers
             if self.timed
         ]

@@ -7,8 +7,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Doubt, Incident, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.faults import faults_of, with_faults
-from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.pages.bug_links import with_bug_links
 from quorumquake.reports.run.html import render_report
@@ -81,7 +81,13 @@ def crashes():
     """Return the results of a run in which kv4 and kv1 crash alike, as one incident."""
     line = r'[FATAL] ["failed"] [backtrace="   0: set_panic_hook\n   1: scan ... [location=scan.rs:200]'
     found = [
-        Anomaly("server-crash", [], f"the server {node} crashed: {line}", start_ns=at * SECOND, end_ns=at * SECOND)
+        Anomaly(
+            "server-crash",
+            [],
+            f"the server {node} crashed: [2027/01/05] {line}",
+            start_ns=at * SECOND,
+            end_ns=at * SECOND,
+        )
         for node, at in (("kv4", 5), ("kv1", 20))
     ]
     incident = Incident("other", "kv4 crashed.", start_ns=5 * SECOND, end_ns=5 * SECOND, anomalies=["server-crash"])

@@ -3,7 +3,7 @@
 import { byName, clamp, count, element, part } from "../../timeline/scripts/text.js";
 import { fill, having, inForce, lapse, OLD_MEASURE_S } from "./dom.js";
 
-const ROOMY = 12; // servers; more get small tiles
+const ROOMY = 12; // servers; more get small tiles, and so do fewer if the picture would hide one
 const MOST_LINES = 8; // of one fault; with more, only the tiles show its ends
 
 /** @type {Record<string, {target: string, title: string} | undefined>} */
@@ -67,8 +67,9 @@ export function showCluster(snapshot, takesOrders, chosen) {
     .map((role) => target(role.target, "title", role.title));
   part("map").className = nodes.length > ROOMY ? "dense" : "";
   fill("servers", element("div", "outside", clients, ...roles), element("div", hasZones ? "zones" : "roles", ...boxes));
-  fill("links", ...faults.flatMap((fault) => linesOf(fault, takesOrders)));
   fill("faults", ...faults.map((fault) => faultRow(fault, snapshot.now, takesOrders)));
+  if (part("picture").scrollHeight > part("picture").clientHeight) part("map").className = "dense";
+  fill("links", ...faults.flatMap((fault) => linesOf(fault, takesOrders)));
 }
 
 /** Return our view of a server, and PD's where it differs. @param {Live.Node} node @param {number} now */

@@ -53,6 +53,7 @@ export class Controls {
     if (!lab) for (const dialog of document.querySelectorAll("dialog")) dialog.close();
     const linkHint = this.firstEnd ? `From ${this.firstEnd} to what?` : "Click the first end.";
     fill("hint", lab ? (this.firstEnd === null ? "Click a server to break it." : linkHint) : "");
+    for (const order of ["inject", "rate"]) fill(`${order}-warning`, lab?.snapshot.cost_warnings[order] ?? "");
     part("link").ariaPressed = String(this.firstEnd !== null);
   }
 

@@ -123,12 +123,12 @@ export class FaultForm {
 }
 
 /** Return the input for a further key. A click on "zone=a" fills the key `zone`. @param {Live.Form["fields"][0]} key */
-function keyField({ name, default: usual, choices, hint }) {
+function keyField({ name, default: usual, choices, hint, label }) {
   const options = [...new Set([usual, ...choices])].map((choice) => new Option(choice || "(default)", choice));
   const input = /** @type {HTMLInputElement} */ (
     choices.length ? element("select", "", ...options) : element("input", "")
   );
-  const [label, clicked] = field("on").value.split("=");
-  having(input, { name, "data-default": usual, autocomplete: "off" }).value = label === name ? clicked : usual;
-  return element("label", "", name, input, element("small", "sub", hint));
+  const [clickedKey, clicked] = field("on").value.split("=");
+  having(input, { name, "data-default": usual, autocomplete: "off" }).value = clickedKey === name ? clicked : usual;
+  return element("label", "", label, input, element("small", "sub", element("code", "", name), hint && `: ${hint}`));
 }

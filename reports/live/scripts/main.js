@@ -37,7 +37,7 @@ function showView() {
   fill("title", shownRun.title);
   document.title = `${shownRun.title} - quorumquake`;
   showClock(shownRun, isOver);
-  showCosts(shownRun.costs, latest.is_lab, isOver);
+  showCosts(shownRun.costs, latest.is_lab);
   showFacts(shownRun, latest);
   showEvents(shownRun);
   showCluster(shownRun, lab !== null, controls.firstEnd ?? "");
@@ -45,9 +45,9 @@ function showView() {
 }
 
 /** Follow the chosen run while others begin and end. @param {Live.View} view */
-function chooseRun({ running }) {
+function chooseRun({ running, last }) {
   const { value } = field("run");
-  shownRun = running.find(({ run }) => run === value) ?? running[0] ?? shownRun;
+  shownRun = running.find(({ run }) => run === value) ?? running[0] ?? last ?? shownRun;
   fill("run", ...running.map(({ run }) => having(new Option(run, run), { "data-key": run })));
   if (shownRun && field("run").value !== shownRun.run) field("run").value = shownRun.run;
   part("run").hidden = running.length < 2;

@@ -6,11 +6,17 @@ import { clock, fill, having, lapse, pair } from "./dom.js";
 const MOST_FINDINGS = 2;
 const MOST_EVENTS = 30;
 const TONES = ["valid", "invalid"]; // by exit code
+const VERDICTS = { valid: "Valid", invalid: "Anomaly found", unknown: "Unknown" };
 const PHASES = { starting: "Starting", running: "Between two runs", checking: "Checking the history", ended: "Ended" };
 
 /** @param {string} tone @param {string} title @param {...(Node | string)} children */
 export function banner(tone, title, ...children) {
   return element("section", `banner ${tone}`, element("h2", "", title), ...children);
+}
+
+/** Return the verdict in a word, because the headline of an anomaly lacks it. @param {Live.EndedRun} run */
+function verdictOf({ verdict }) {
+  return element("span", `state ${verdict}`, VERDICTS[verdict]);
 }
 
 /** @param {string} address @param {string} text */
@@ -34,7 +40,9 @@ export function showPhase({ phase, step, result, running, exit_code }, isServed)
     ...(result.report ? [element("dt", "", "Report"), report] : []),
     ...(result.scenario ? [element("dt", "", "Scenario"), scenario] : []),
   );
-  fill("phase", banner(`result ${result.verdict}`, result.headline, element("p", "", step), files));
+  const verdict = banner(`result ${result.verdict}`, result.headline, element("p", "", step), files);
+  verdict.prepend(verdictOf(result));
+  fill("phase", verdict);
 }
 
 /** @param {Live.Snapshot} [snapshot] */
@@ -49,9 +57,9 @@ export function showFindings(snapshot) {
 
 let shownCosts = ""; // this table grows with the lab, but seldom changes
 
-/** @param {Live.Cost[]} costs @param {boolean} isLab @param {boolean} isOver */
-export function showCosts(costs, isLab, isOver) {
-  const wanted = JSON.stringify([costs, isLab, isOver]);
+/** @param {Live.Cost[]} costs @param {boolean} isLab */
+export function showCosts(costs, isLab) {
+  const wanted = JSON.stringify([costs, isLab]);
   if (wanted === shownCosts) return;
   shownCosts = wanted;
   part("costs").hidden = !isLab && !costs.length;
@@ -70,7 +78,7 @@ export function showCosts(costs, isLab, isOver) {
     });
   const head = element("tr", "", ...["Fault", ...names].map((name) => element("th", "", name)));
   fill("cost-table", ...(names.length ? [element("thead", "", head)] : []), ...bodies);
-  const open = isOver ? "The report has the final figures." : "Figures in italics may still change.";
+  const open = "Figures in italics may still change.";
   fill("cost-hint", costs.length ? (costs.every(({ is_final }) => is_final) ? "" : open) : "No fault yet.");
 }
 
@@ -118,11 +126,12 @@ export function showEvents({ marks, faults, findings }) {
 
 /** @param {Live.EndedRun[]} runs @param {boolean} isServed */
 export function showEarlier(runs, isServed) {
-  const rows = runs.map(({ name, folder, verdict, headline, report }) => {
+  const rows = runs.map((run) => {
+    const { name, folder, headline, report } = run;
     const title = element("td", "", report && isServed ? reportLink(report, name) : name);
     const cells = [
       title,
-      element("td", `${verdict} toned`, headline),
+      element("td", "", verdictOf(run), " ", headline),
       element("td", "", element("code", "sub", folder)),
     ];
     return having(element("tr", "", ...cells), { "data-key": folder });

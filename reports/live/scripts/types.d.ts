@@ -61,6 +61,7 @@ declare namespace Live {
     regions: { id: number; leader: string; writes: string }[];
     series: { node: string; measure: string; unit: string; points: [time: number, value: number][] }[];
     costs: Cost[];
+    cost_warnings: Record<string, string | undefined>;
     findings: { time: number; name: string; text: string }[];
   }
 
@@ -81,6 +82,7 @@ declare namespace Live {
     is_lab: boolean;
     exit_code: number | null;
     running: Snapshot[];
+    last: Snapshot | null;
     result: EndedRun | null;
     earlier: EndedRun[];
   }
@@ -92,7 +94,7 @@ declare namespace Live {
     on_link: boolean;
     lasts: boolean;
     longest_s: number | null;
-    fields: { name: string; default: string; choices: string[]; hint: string }[];
+    fields: { name: string; default: string; choices: string[]; hint: string; label: string }[];
     why_not: string;
   }
 

@@ -15,7 +15,8 @@ from quorumquake import EnvironmentFailure, ExitCode, OrderFailed, UsageError
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.lab import client
+from quorumquake.harness.lab import client, terminal
+from quorumquake.harness.records.orders import Inject
 from tests.support.labs import COMMAND, PATIENCE_S, SMALL_LAB, serving, until
 
 LAB = (*SMALL_LAB, "--speed", "20")
@@ -70,6 +71,22 @@ def test_orders_from_other_terminals_lead_to_a_valid_run(order, own_labs, tmp_pa
     assert not any(own_labs.iterdir())
     assert not [file for file in tmp_path.rglob("*") if file.is_file() and address.token.encode() in file.read_bytes()]
     assert 'kind = "kill"' in (tmp_path / re.search(r"^scenario: (.*)", ended, re.MULTILINE)[1]).read_text()
+
+
+@pytest.mark.long
+def test_an_early_fault_gets_a_warning_and_the_last_view_has_the_final_costs(order, capsys):
+    with serving(*LAB) as (process, address):
+        order("wait")
+        order("rate 6")
+        snapshot(address, lambda run: run.rate == 6 and run.cost_warnings)
+        terminal.give(Inject({"kind": "pause", "on": "pd1", "for": "1s"}), address.port)
+        assert "baseline" in capsys.readouterr().err
+        snapshot(address, lambda run: run.costs and not run.cost_warnings)
+        order("inject kill --on kv1")
+        last = client.end(address).last
+        process.communicate(timeout=PATIENCE_S)
+    assert [cost.is_final for cost in last.costs] == [True, True]
+    assert dict(last.costs[1].figures)["Lost"] == "0"
 
 
 WRONG = {

@@ -23,13 +23,13 @@ pytestmark = pytest.mark.long
 
 
 def watched_lab(out, script, looks, **options):
-    """Run a lab. Return it, and for each time in ``looks`` the costs on its page and the payments that it keeps."""
+    """Run a lab. Return it, and for each time in ``looks`` its costs, the payments that it keeps, and its warnings."""
     made, seen, clock = [], {}, VirtualClock()
     create = CostsSoFar.__init__
 
     def look(at):
         clock.sleep(1)
-        seen[at] = made[0].costs(), len(made[0]._recent.attempts("transfer").due)
+        seen[at] = made[0].costs(), len(made[0]._recent.attempts("transfer").due), list(made[0].warnings())
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(CostsSoFar, "__init__", lambda self, *given: (create(self, *given), made.append(self))[0])
@@ -64,7 +64,7 @@ def long_lab(tmp_path_factory):
         (153, SetRate(rate=1)),
         (220, End()),
     ]
-    return watched_lab(tmp_path_factory.mktemp("lab"), script, (32.5, 36, 200, 218))
+    return watched_lab(tmp_path_factory.mktemp("lab"), script, (1, 31, 32.5, 36, 73, 200, 218))
 
 
 def test_faults_form_groups_and_each_unknown_cost_says_why(long_lab):
@@ -91,13 +91,17 @@ def test_the_page_has_the_final_figures_apart_from_the_audit(long_lab):
     assert {text for _, text in seen[32.5][0][-1].figures} == {NOT_YET}
     during = seen[36][0][-1]
     assert (during.is_final, dict(during.figures)["Writes down"][0]) == (False, ">")
-    costs, _ = seen[218]
+    costs, *_ = seen[218]
     assert costs == [live_cost(group, is_final=True) for group in groups_of(finished)]
     assert dict(during.figures)["Lost"] == dict(costs[1].figures)["Lost"] == AT_THE_END
 
 
+def test_the_page_warns_of_each_order_that_would_leave_a_cost_unknown(long_lab):
+    assert [long_lab[1][at][2] for at in (1, 31, 36, 73, 218)] == [["inject"], [], ["rate"], ["inject"], []]
+
+
 def test_a_calm_lab_keeps_only_its_baselines_and_the_last_seconds(long_lab):
-    _, kept = long_lab[1][218]
+    _, kept, _ = long_lab[1][218]
     assert kept <= 30 * 4 + 45 * 1
 
 
@@ -185,7 +189,7 @@ def test_another_workload_says_why_it_has_no_costs(tmp_path, options):
 def test_a_very_long_group_is_measured_only_at_the_end(tmp_path, monkeypatch):
     monkeypatch.setattr(costs_so_far, "MOST_PAYMENTS", 20)
     finished, seen = watched_lab(tmp_path, [(16, inject("clock-skew", "kv1")), (70, Heal()), (71, End())], [69])
-    (cost,), kept = seen[69]
+    (cost,), kept, _ = seen[69]
     assert (cost.figures, "report" in cost.why_unknown, kept < 240) == ([], True, True)
     assert groups_of(finished)[0].row.state == "measured"
 

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorumquake.harness.config.option_types import LARGEST
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
@@ -58,6 +59,7 @@ WRONG = [
     (inject("kil", "kv1"), "'kill'"),
     (inject("kill"), "on must name"),
     (inject("kill", "kv9"), "kv9"),
+    (inject("kill", "clients"), "partition"),
     (inject("kill", {"a": 1}), "on must name"),
     (inject("kill", "kv1", 0), "duration"),
     (inject("kill", "kv1", **{"for": "soon"}), "soon"),
@@ -235,7 +237,14 @@ def test_the_menu_follows_from_the_faults(tmp_path, monkeypatch):
     assert {kind for kind, form in forms.items() if form.on_link} == {"partition", "network", "delay"}
     assert [forms[kind].roles for kind in ("kill", "setting-change", "split")] == [["pd", "kv"], ["kv"], []]
     assert not forms["clock-drift"].why_not
+    fields = [field for form in forms.values() for field in form.fields]
+    assert not [field for field in fields if "_" in field.label or str(LARGEST) in field.hint]
     assert_sound(lab, ["pause"])  # a nemesis that the command has named need not be ordered
+
+
+@pytest.mark.long
+def test_the_clients_can_be_cut_off_with_the_defaults_of_the_form(tmp_path):
+    assert_sound(run_lab(tmp_path, [(1, inject("partition", "clients", 1)), (4, End())], **SMALL), ["partition"])
 
 
 JSON = st.recursive(

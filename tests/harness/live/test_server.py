@@ -21,9 +21,9 @@ from quorumquake.harness.live.server import MOST_CONNECTIONS, with_page
 from quorumquake.harness.live.server_board import MOST_EARLIER, Board
 from quorumquake.harness.live.server_routes import LARGEST_BODY
 from quorumquake.harness.live.snapshots import write_snapshot
-from quorumquake.harness.records.live import Snapshot
+from quorumquake.harness.records.live import ANNOUNCEMENTS, Snapshot
 from quorumquake.harness.records.orders import Answer, Heal, Menu
-from quorumquake.harness.run.announcement import ANNOUNCEMENTS, CHECKING, Announcement, Announcer
+from quorumquake.harness.run.announcement import CHECKING, Announcement, Announcer
 from tests.support.labs import http_client, until
 from tests.support.needs import need_program
 from tests.support.ports import free_port
@@ -258,7 +258,7 @@ def test_the_board_follows_a_run_and_ignores_the_snapshots_of_dead_ones(tmp_path
     board = Board(announcements, tmp_path, "idle")
     ours, killed, foreign = (stored_run(tmp_path, f"2027Z-seed{seed}").path for seed in range(3))
     with subprocess.Popen([sys.executable, "-S", "-c", ""]) as dead:
-        (announcements / "dead.json").write_bytes(msgspec.json.encode(Announcement(bytes(killed), dead.pid)))
+        (announcements / "dead.run").write_bytes(msgspec.json.encode(Announcement(bytes(killed), dead.pid)))
     announcer = Announcer(announcements, ours, Watcher())
     announcer.step("creating the containers")
     assert (board.view().phase, board.view().step) == ("starting", "creating the containers")

@@ -19,7 +19,13 @@ MARKUP = "<img src=x onerror=alert(1)>"
 SERVERS = ["pd", "kv"]
 MENU = Menu(
     [
-        Form("disk-slow", "A disk takes few writes.", ["kv"], lasts=True, fields=[FormField("iops", "10")]),
+        Form(
+            "disk-slow",
+            "A disk takes few writes.",
+            ["kv"],
+            lasts=True,
+            fields=[FormField("iops", "10", label="Writes")],
+        ),
         Form("clock-drift", "Clocks drift.", SERVERS, lasts=True, why_not="start the lab with --nemesis clock"),
         Form("zone-loss", "A zone is lost.", lasts=True, fields=[FormField("zone", "largest")]),
         Form("partition", "Links are cut.", [*SERVERS, "clients"], on_link=True, lasts=True),

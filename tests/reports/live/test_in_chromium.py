@@ -42,6 +42,29 @@ def test_the_board_fits_a_projector_and_a_phone(browser, stores):
         assert page.locator("#x-inject").evaluate("dialog => dialog.scrollWidth <= dialog.clientWidth")
 
 
+@pytest.mark.parametrize("stores", [5, 9])
+def test_a_laptop_shows_each_server_beside_an_anomaly(browser, stores):
+    snapshot = snapshots()[30]
+    further = [replace(snapshot.nodes[-1], name=f"kv{number}") for number in range(5, stores + 1)]
+    snapshot = replace(snapshot, nodes=[*snapshot.nodes, *further], findings=[Finding(20, "wrong-total", "It is 9.")])
+    with served(snapshot) as lab, visit(browser, lab.url, viewport={"width": 1280, "height": 800}) as page:
+        expect(page.locator("button.tile")).to_have_count(stores + 3 + 1)
+        for server in page.locator(".tile").all():
+            expect(server).to_be_in_viewport(ratio=0.99)
+
+
+def test_a_dialog_warns_if_its_order_would_leave_a_cost_unknown(browser):
+    snapshot = replace(snapshots()[10], cost_warnings={"inject": "No baseline."})
+    with served(snapshot) as lab, visit(browser, lab.url) as page:
+        tile(page, "kv2").click()
+        expect(page.get_by_role("dialog")).to_contain_text("No baseline.")
+        lab.shown = replace(lab.shown, running=[replace(snapshot, cost_warnings={"rate": "Not recovered."})])
+        expect(page.get_by_role("dialog")).not_to_contain_text("No baseline.")
+        press(page, "Cancel")
+        press(page, "Change rate")
+        expect(page.get_by_role("dialog")).to_contain_text("Not recovered.")
+
+
 def test_the_page_says_what_is_old_disputed_open_or_unknown(browser):
     snapshot = snapshots()[10]
     nodes = [
@@ -171,7 +194,7 @@ def test_the_keyboard_alone_drives_a_lab_to_its_verdict(browser):
         choose("End and check")
         expect(page.get_by_role("log")).to_contain_text("Order 4")
         lab.shown = View(served_at=0, phase="ended", result=replace(VALID, verdict="invalid"), exit_code=1)
-        expect(page.locator(".result.invalid")).to_be_visible()
+        expect(page.locator(".result.invalid")).to_contain_text("Anomaly")
     cut, *others = (replace(order, key="") for order in lab.orders)
     assert cut.fault == {"kind": "partition", "on": "kv2", "to": "pds", "for": "900s"}
     assert others == [Heal(id=snapshots()[30].faults[1].id), SetRate(rate=7), End()]

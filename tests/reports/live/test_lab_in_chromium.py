@@ -90,7 +90,10 @@ def test_two_pages_follow_a_fault_through_a_reload_a_lost_connection_and_the_end
         with page.context.expect_page() as opened:
             page.get_by_role("link", name="Open the report").click()
         expect(opened.value.get_by_role("heading", level=1)).to_contain_text("Valid")
+        other.reload()
         expect(other.locator(".result")).to_be_visible()
+        expect(other.get_by_role("region", name="Latest events")).to_contain_text(MARKUP)
+        expect(other.locator("#x-cost-table tbody:not(.open)")).to_contain_text("kv1")
         assert leave(process) == ExitCode.VALID
         for each in (page, other):
             expect(each.get_by_role("link", name="Open the report")).to_have_count(0)  # nothing serves it any more
