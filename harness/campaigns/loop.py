@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.workers import TICK_S, Worker
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError
+from quorumquake.harness.records.live import Progress
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.terminal.console import say
 
@@ -127,6 +128,7 @@ class _Loop[R]:
     def run(self) -> bool:
         try:
             while self._begin_trials():
+                self._announce_progress()
                 awaited = list(self._running)[: 1 if self._source.in_order else None]
                 wait([self._running[place][1] for place in awaited], TICK_S, FIRST_COMPLETED)
                 for place in awaited:
@@ -140,6 +142,14 @@ class _Loop[R]:
                 future.cancel()
             self._save()
         return self._was_stopped or self._must_stop()
+
+    def _announce_progress(self) -> None:
+        """Show the limits of a search on the live page. A list of trials has none, and shows its own progress."""
+        trials, left_s = self._limits.trials, self._deadline - machine_clock.monotonic()
+        if min(trials, left_s) < math.inf:
+            ended = self._counted[Counted.ENDED] + self._counted[Counted.FOUND]
+            ends_at = machine_clock.time() + left_s if left_s < math.inf else None
+            Progress(ended, int(trials) if trials < math.inf else None, ends_at).announce()
 
     def _begin_trials(self) -> bool:
         """Give each worker as many trials as it takes and the limits allow. Return whether any trial is running."""

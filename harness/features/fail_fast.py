@@ -28,6 +28,7 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
     """Checks a history while it is recorded, for ``--fail-fast`` and the live page. Only the first stops a run."""
 
     judged_until_ns: int | None = None  # a streaming checker has judged the history so far; None if none runs
+    why_ended = ""  # a clause, once a streaming checker judges nothing further
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -52,7 +53,6 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
         if not (self.spec.fail_fast or _anomalies_stand(self.spec)):
             return False
         self._make_checker = workload.streaming
-        self._has_ended = False  # a checker has crashed or found an anomaly, so it judges nothing after that
         self.judged_until_ns = 0
         return True
 
@@ -69,12 +69,12 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
                 getattr(checker, method)(*arguments)
             except Exception as error:  # noqa: BLE001 (the check after the run decides)
                 checker = None
-                self._has_ended = True
+                self.why_ended = "it has crashed"
                 self._gave_up = f"--fail-fast gave up: {type(error).__name__}: {error}"
                 return
             if checker.violation is not None and checker.violation is not reported:
                 reported = checker.violation
-                self._has_ended = True
+                self.why_ended = "it stops at its first anomaly"
                 self._stop_at(reported, epoch)
                 if LiveOptions.of(self.spec).live:
                     self.run.share_anomaly(reported)
@@ -100,7 +100,7 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
             kept = sum(settle() for _, settle in sorted(unsettled.items()))
             if not self.spec.fail_fast:
                 self._every_ns = max(CHECK_EVERY_NS, kept * _PER_KEPT_NS)
-            if not self._has_ended:
+            if not self.why_ended:
                 self.judged_until_ns = recorded_until
             if self.spec.fail_fast:
                 self._stop_at_lost_server(recorded_until)

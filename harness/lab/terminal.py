@@ -101,5 +101,7 @@ def _lines(run: Snapshot, served_at: float) -> Iterator[str]:
         yield "no fault"
     for finding in run.findings:
         yield f"anomaly at {finding.time:.0f} s: {finding.text}"
+    if run.why_check_ended:
+        yield f"the live check has ended, because {run.why_check_ended}; the final check judges the whole history"
     if run.too_little:
         yield f"no verdict yet: {run.too_little}"

@@ -147,8 +147,9 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
             if fault.kind == DISASTER:
                 self._struck |= dict.fromkeys(fault.nodes, "killed" if fault.end is None else "")
         self._judge_exits(now)
-        checked_until = self.features.get(FailFast).judged_until_ns
         ends_by_itself = RowOptions.of(spec).drill or spec.extends  # when it has seen enough
+        live_check = self.features.get(FailFast)
+        checked_until = live_check.judged_until_ns
         return Snapshot(
             written_at=machine_clock.time(),
             title=_public(spec.name or _title(spec, run.workload.name)),
@@ -160,6 +161,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
             rate_of="payments" if self.spec.payments else "operations",
             pd=list(run.cluster.pd_addresses),
             checked_until=None if checked_until is None else checked_until / SECOND,
+            why_check_ended=live_check.why_ended,
             too_little=self._too_little(now),
             totals=dict(self._load.totals),
             nodes=self._servers.nodes(active, self._exit_watch.exits, self._struck),

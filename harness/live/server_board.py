@@ -9,12 +9,13 @@ from pathlib import Path
 from typing import Final, Literal
 
 import psutil
+from msgspec.structs import replace
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound
 from quorumquake.harness.live.snapshots import read_snapshot
-from quorumquake.harness.records.live import EndedRun, Snapshot, View
+from quorumquake.harness.records.live import PROGRESS, EndedRun, Progress, Snapshot, View
 from quorumquake.harness.run.announcement import BROKEN_LIMITS, CHECKING, SUFFIX, Announcement
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import verdict_of
@@ -67,12 +68,14 @@ class Board:
             now = machine_clock.time()
             running = {folder: snapshot for folder in steps if (snapshot := read_snapshot(folder))}
             self._had_snapshot.update(running)
-            if running:
-                return View(served_at=now, phase="running", running=[*running.values()], earlier=earlier)
             folder, step = next(iter(steps.items()), (None, self._idle_step))
+            progress = read_if_sound(self._announcements / PROGRESS, Progress)
+            view = View(served_at=now, phase="running", running=[*running.values()], progress=progress, earlier=earlier)
+            if running:
+                return view
             is_late = step == CHECKING or folder in self._had_snapshot or bool(self._ended and not steps)
             phase = "checking" if is_late else "starting"
-            return View(served_at=now, phase=phase, step=step, last=read_snapshot(self._announcements), earlier=earlier)
+            return replace(view, phase=phase, step=step, last=read_snapshot(self._announcements))
 
     def snapshots(self) -> list[Snapshot]:
         """Return the latest snapshot of each run in progress."""

@@ -3,6 +3,7 @@
 Times are seconds on the history's clock, unless their name says otherwise. None means "not measured".
 """
 
+import contextlib
 import os
 from pathlib import Path
 from typing import Final, Literal
@@ -11,6 +12,7 @@ import msgspec
 
 WINDOW_S: Final = 300  # the length of the timeline
 ANNOUNCEMENTS: Final = "QUORUMQUAKE_ANNOUNCEMENTS"  # the variable with the folder of ``harness.run.announcement``
+PROGRESS: Final = "progress.json"  # in that folder
 
 
 def announcements_folder() -> Path | None:
@@ -146,6 +148,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
         rate_of: what ``rate`` counts. Payments come with half as many reads, which ``load`` counts too.
         pd: the addresses at which an application reaches PD; empty on the simulation.
         checked_until: the streaming checker has judged the history up to this time; None if the workload has none.
+        why_check_ended: a clause, if that checker judges nothing further.
         too_little: why the run would get no verdict if it ended now; empty if it has done enough.
         totals: the operations since the start, by ``ok``, ``failed`` and ``info``.
         more_regions: how many are left out of ``regions``. Those without writes are the last to be left out.
@@ -164,6 +167,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     rate_of: str = "operations"
     pd: list[str] = []
     checked_until: float | None = None
+    why_check_ended: str = ""
     too_little: str = ""
     totals: dict[str, int] = {}
     nodes: list[Node] = []
@@ -195,6 +199,20 @@ class EndedRun(msgspec.Struct, frozen=True):
     scenario: str = ""
 
 
+class Progress(msgspec.Struct, frozen=True):
+    """How far a command with many runs is. It may have no ``total``. ``ends_at`` is an estimate on the wall clock."""
+
+    ended: int
+    total: int | None = None
+    ends_at: float | None = None
+
+    def announce(self) -> None:
+        """Show it on the page, if the command has one."""
+        if folder := announcements_folder():
+            with contextlib.suppress(OSError):  # the page must never disturb the command
+                (folder / PROGRESS).write_bytes(msgspec.json.encode(self))
+
+
 class View(msgspec.Struct, frozen=True, kw_only=True):
     """The answer to each poll of the page.
 
@@ -215,6 +233,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     takes_orders: bool = False
     running: list[Snapshot] = []
+    progress: Progress | None = None
     last: Snapshot | None = None
     result: EndedRun | None = None
     earlier: list[EndedRun] = []

@@ -9,6 +9,7 @@ from rich.text import Text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, length, printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.live import Progress
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
 from quorumquake.reports.terminal.pace import Pace
@@ -41,6 +42,7 @@ class LiveRuns(LiveDisplay):
     def __enter__(self) -> Self:
         """Show the progress, and keep updating it while no run ends."""
         super().__enter__()
+        Progress(0, self._runs).announce()
         self._ticker.start()
         return self
 
@@ -54,6 +56,9 @@ class LiveRuns(LiveDisplay):
         """Record a finished run under its verdict, and update the display."""
         with self._lock:
             self._ended[outcome.verdict].append(name)
+            ended = sum(map(len, self._ended.values()))
+            left_s = (machine_clock.monotonic() - self._begun) / ended * (self._runs - ended)
+            Progress(ended, self._runs, machine_clock.time() + left_s).announce()
             if outcome.code == ExitCode.INTERRUPTED:
                 self._show("")
             elif self._details:

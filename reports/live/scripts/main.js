@@ -5,7 +5,17 @@ import { load, WrongToken } from "./api.js";
 import { showCluster } from "./cluster.js";
 import { Controls } from "./controls.js";
 import { field, fill, having, lapse, OLD_S } from "./dom.js";
-import { banner, showClock, showCosts, showEarlier, showEvents, showFacts, showFindings, showPhase } from "./panels.js";
+import {
+  banner,
+  showClock,
+  showCosts,
+  showEarlier,
+  showEvents,
+  showFacts,
+  showFindings,
+  showPhase,
+  showProgress,
+} from "./panels.js";
 import { listenToTimeline, showTimeline } from "./timeline.js";
 
 const POLL_MS = 500;
@@ -30,6 +40,7 @@ function showView() {
   const lab = latest.takes_orders && labMenu && shownRun ? { menu: labMenu, snapshot: shownRun } : null;
   controls.update(lab);
   showPhase(latest, !pollError);
+  showProgress(latest);
   showFindings(latest.result ? undefined : shownRun);
   showEarlier(latest.is_lab && !latest.result ? [] : latest.earlier, !pollError); // their verdicts could pass for this one
   part("board").hidden = !shownRun;

@@ -47,10 +47,12 @@ export function showPhase({ phase, step, result, running, exit_code }, isServed)
 
 /** @param {Live.Snapshot} [snapshot] */
 export function showFindings(snapshot) {
-  const { findings = [], more_findings = 0 } = snapshot ?? {};
+  const { findings = [], more_findings = 0, why_check_ended = "" } = snapshot ?? {};
   const lines = findings
     .slice(0, MOST_FINDINGS)
     .map(({ time, name, text }) => element("p", "", element("b", "", `${name} at ${clock(time)}: `), text));
+  if (lines.length && why_check_ended)
+    lines.unshift(element("p", "", "The live check has ended. The final check may find more."));
   const title = findings.length > 1 ? `${findings.length + more_findings} anomalies seen` : "Anomaly seen";
   fill("findings", ...(lines.length ? [banner("invalid", title, element("div", "", ...lines))] : []));
 }
@@ -83,9 +85,9 @@ export function showCosts(costs, isLab) {
 }
 
 /** @param {Live.Snapshot} snapshot @param {Live.View} view */
-export function showFacts({ checked_until, totals, pd, too_little }, { result, takes_orders }) {
-  const checked =
-    checked_until === null ? "only at the end" : `up to ${clock(checked_until)}; the verdict comes at the end`;
+export function showFacts({ checked_until, why_check_ended, totals, pd, too_little }, { result, takes_orders }) {
+  const rest = why_check_ended ? `the live check has ended, because ${why_check_ended}` : "the verdict comes at the end";
+  const checked = checked_until === null ? "only at the end" : `up to ${clock(checked_until)}; ${rest}`;
   const [ok, failed, info] = ["ok", "failed", "info"].map((name) => (totals[name] ?? 0).toLocaleString("en"));
   const addresses = pd.flatMap((address, place) => (place ? [",", element("wbr", ""), address] : [address]));
   fill(
@@ -105,6 +107,14 @@ export function showClock({ now, limit, speed }, isOver) {
   const time = element("b", "", clock(now));
   fill("clock", isOver ? "last seen at " : "", time, isOver ? "" : left + pace);
   part("clock").className = limit !== null && !isOver && limit - now < 60 ? "maybe" : "sub";
+}
+
+/** Say how many runs of the command have ended, and how long the others take. @param {Live.View} view */
+export function showProgress({ progress, served_at }) {
+  if (!progress) return fill("progress");
+  const { ended, total, ends_at } = progress;
+  const left = ends_at !== null && ends_at > served_at ? `, about ${lapse(ends_at - served_at)} left` : "";
+  fill("progress", `Runs ended: ${ended}${total === null ? "" : ` of ${total}`}${left}`);
 }
 
 /** List what the chart shows as marks and bands, with their whole texts. @param {Live.Snapshot} snapshot */

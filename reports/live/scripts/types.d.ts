@@ -52,6 +52,7 @@ declare namespace Live {
     rate_of: string;
     pd: string[];
     checked_until: number | null;
+    why_check_ended: string;
     too_little: string;
     totals: Record<string, number>;
     nodes: Node[];
@@ -82,6 +83,7 @@ declare namespace Live {
     is_lab: boolean;
     exit_code: number | null;
     running: Snapshot[];
+    progress: { ended: number; total: number | null; ends_at: number | null } | null;
     last: Snapshot | null;
     result: EndedRun | null;
     earlier: EndedRun[];

@@ -127,7 +127,7 @@ def test_wrong_and_risky_orders_get_an_answer_and_none_goes_to_the_port_of_a_kil
 def test_a_planted_bug_shows_while_the_lab_runs_and_a_closed_terminal_heals_and_gives_the_verdict(order, tmp_path):
     with serving(*LAB, "--bug", "drop-secondary") as (process, address):
         snapshot(address, lambda run: run.findings)
-        assert "anomaly" in order("status")
+        assert all(words in order("status") for words in ("anomaly at", "live check has ended"))
         order("inject kill --on kv1")
         process.send_signal(signal.SIGHUP)
         out, err = process.communicate(timeout=PATIENCE_S)

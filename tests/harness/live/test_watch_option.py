@@ -5,10 +5,16 @@ import contextlib
 import pytest
 
 from quorumquake import ExitCode, UsageError
+from quorumquake.harness.campaigns.loop import Limits, Listed, carry_out
+from quorumquake.harness.campaigns.workers import ThisThread
 from quorumquake.harness.cli import invoke, page_commands
 from quorumquake.harness.lab import client
 from quorumquake.harness.live import feature, server
+from quorumquake.harness.live.server_board import Board
 from quorumquake.harness.live.snapshots import write_snapshot
+from quorumquake.harness.records.live import ANNOUNCEMENTS, Progress
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 GATE = (
     'workloads = ["bank"]\nseeds = "1"\nnemesis = ["none"]\n[options]\ncluster = "sim"\ntime-limit = "5s"\nrate = 30\n'
@@ -52,6 +58,18 @@ def test_the_page_lists_the_run_of_a_worker_and_calls_a_broken_limit_no_anomaly(
     code, (*_, last) = watched("gate", "gate.toml")
     assert (code, last.result, [run.verdict for run in last.earlier]) == (ExitCode.ANOMALY, None, ["valid"])
     assert ("p50 < 1ms" in last.step, "anomaly" in last.step) == (True, False)
+
+
+def test_the_page_has_the_progress_of_a_list_and_of_a_search(tmp_path, monkeypatch, virtual_clock):
+    monkeypatch.setenv(ANNOUNCEMENTS, str(tmp_path))
+    board = Board(tmp_path, tmp_path, "")
+    with LiveRuns(3) as live:
+        virtual_clock.sleep(10)
+        live.end("first", RunOutcome(ExitCode.VALID, "", "", ""))
+    view = board.view()
+    assert view.progress == Progress(1, 3, pytest.approx(view.served_at + 20, abs=1))
+    carry_out(Listed([int] * 9, lambda *_: None), [ThisThread()], Limits(trials=4))
+    assert board.view().progress == Progress(3, 4)
 
 
 @pytest.mark.parametrize(

@@ -2,12 +2,13 @@
 
 import functools
 import re
+import time
 
 import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
-from quorumquake.harness.records.live import Cost, EndedRun, Finding, Mark, Snapshot, View
+from quorumquake.harness.records.live import Cost, EndedRun, Finding, Mark, Progress, Snapshot, View
 from quorumquake.harness.records.orders import Answer, End, Heal, SetRate
 from tests.reports.browser import visit
 from tests.reports.live.made import MARKUP, press, served, tile
@@ -223,7 +224,8 @@ def test_a_watched_command_has_runs_to_choose_and_no_controls(browser):
         lab.shown = View(served_at=0, phase="starting", step="starting the cluster", earlier=[VALID])
         expect(page.locator("#x-phase")).to_contain_text("starting the cluster")
         expect(page.get_by_role("link", name="yesterday")).to_have_attribute("href", VALID.report)
-        lab.shown = replace(lab.shown, phase="running", running=runs)
+        lab.shown = replace(lab.shown, phase="running", running=runs, progress=Progress(3, 7, time.time() + 600))
+        expect(page.locator("#x-progress")).to_contain_text(re.compile(r"3 of 7.*10 min"))
         page.get_by_label("Run", exact=True).select_option("run-30")
         lab.shown = replace(lab.shown, running=runs[1:])
         expect(page.locator("#x-run option")).to_have_count(2)
