@@ -1,7 +1,6 @@
 """One short sentence on what happened in an anomaly and where, taken from its explanation."""
 
 import re
-import textwrap
 from collections.abc import Sequence
 from typing import Final
 
@@ -9,11 +8,11 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.incidents.coincidences import seconds
 from quorumquake.harness.core.finding import CRASHES
-from quorumquake.harness.core.text import ELLIPSIS, count, escaped, listed, printable, upper_first
+from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident
 
-_LONGEST: Final = 170  # characters
+_LONGEST: Final = 600  # characters; only a clause with a hostile value is longer
 _NAMED: Final = 5  # servers
 _READ: Final = 2_000  # characters at the start of an explanation
 _NEXT_TRANSACTION: Final = re.compile(r"; (?=T\d+ \(index )")
@@ -31,8 +30,7 @@ def first_clause(explanation: str) -> str:
 def gist(anomaly: Anomaly) -> str:
     """Return the first clause of the explanation, with the time if the history has one. It has no full stop."""
     clause = first_clause(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
-    shortened = textwrap.shorten(escaped(clause), _LONGEST, placeholder=ELLIPSIS, break_on_hyphens=False)
-    clause = printable(clause if shortened == ELLIPSIS else shortened, _LONGEST) or printable(anomaly.name)
+    clause = printable(clause.strip(), _LONGEST) or printable(anomaly.name)
     if _TIME.search(clause) or not (when := _when(anomaly)):
         return clause
     return f"{clause[:-1]}, {when})" if _ENDS_WITH_INDEX.search(clause) else f"{clause} ({when})"

@@ -46,7 +46,7 @@ from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory
 from quorumquake.reports.drill.result import is_drill_folder
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.terminal.console import say, show
 lazy from quorumquake.harness.check.stored_run import read_spec

@@ -10,7 +10,6 @@ from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import (
@@ -29,12 +28,11 @@ from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
 from quorumquake.harness.stored.own_code import UnnamedWorkload
 from quorumquake.harness.stored.records import lost_records
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
-from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.document import run_document
 from quorumquake.reports.run.results_json import results_json
-from quorumquake.reports.run.screen import run_screen
 from quorumquake.reports.run.story import build_story
-from quorumquake.reports.servers.leaders import read_leaders
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import Pace
@@ -163,26 +161,21 @@ def run_output(
     """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any.
 
     Without the ``spec`` that the user has just run, the replay command has a placeholder for a driver.
-    ``untested`` and ``is_report_stale`` are as for ``run_screen``.
+    ``untested`` and ``is_report_stale`` are as for ``run_document``.
     """
     report = folder.report if folder.report.exists() and not is_report_stale else None
     if output.format == "json":
         return results_json(results, target, run=folder.path, report=report)
     spec = spec or read_spec(folder)
     seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
-    options = spec.replay_options()
-    added = "".join(screen(results) for screen in declared("screens"))
-    if not output.details:
-        screen = run_screen(
-            results,
-            seen,
-            folder,
-            replay_options=options,
-            story=story,
-            untested=untested,
-            is_report_stale=is_report_stale,
-        )
-        return screen + added
-    leaders = read_leaders(folder)
-    text = run_text(results, seen, leaders=leaders, report=report, run=folder.path, replay_options=options, story=story)
-    return text.rstrip("\n") + added if added else text
+    document = run_document(
+        results,
+        seen,
+        folder,
+        details=output.details,
+        story=story,
+        replay_options=spec.replay_options(),
+        untested=untested,
+        is_report_stale=is_report_stale,
+    )
+    return screen_text(document, details=output.details)

@@ -407,25 +407,3 @@ class Watcher:
 
     def judged(self, operations: int) -> None:
         """Receive how many operations of a long run have been judged so far."""
-
-
-class Section(msgspec.Struct, frozen=True):
-    """A folded part of the report on a run.
-
-    Attributes:
-        name: its anchor.
-        title: its heading.
-        gist: the words beside the heading.
-        template: its content in Jinja, which escapes every value. ``parts`` has the macros of ``pages/parts.html.j2``.
-        values: the variables of the template, besides ``seen``, the overview of the run.
-        place: where it stands among the other folded parts.
-        is_open: whether it is unfolded at first.
-    """
-
-    name: str
-    title: str
-    gist: str
-    template: str
-    values: dict[str, Any]
-    place: Literal["after anomalies", "before faults", "after faults"] = "after faults"
-    is_open: bool = False

@@ -4,6 +4,7 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import closing, nullcontext
 from pathlib import Path
+from statistics import fmean
 from typing import Any, Final
 
 from quorumquake.cluster.facilities import facilities_of
@@ -22,9 +23,11 @@ from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.run.announcement import announce_broken_limits
+from quorumquake.harness.records.live import Progress
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
+from quorumquake.harness.system import machine_clock
 from quorumquake.nemesis.drill import expected_words
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.suite import SuiteResult
@@ -133,6 +136,9 @@ def _run_in_turn(sides: Sequence[PlannedDrill]) -> dict[str, RunOutcome]:
     has_data = False
     with processes(simulated=False) as executor:
         for number, (name, spec) in enumerate(specs.items(), start=1):
+            took_s = [outcome.took_s for outcome in outcomes.values()]
+            ends_at = machine_clock.time() + fmean(took_s) * (len(specs) - len(took_s)) if took_s else None
+            Progress(len(took_s), len(specs), ends_at).announce()
             trial = _WatchedTrial(dataclasses.replace(spec, no_keep_data=True) if has_data else spec)
             outcome = outcomes[name] = run_trials({name: trial}, executor, lambda *_: None)[name]
             if outcome.code == ExitCode.INTERRUPTED or number == len(specs):

@@ -15,7 +15,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.generators import deferred, observed, sequence, time_limit
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import AGAIN, OK, Op
-from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.epochs.chain import Chain, Epoch
@@ -26,6 +25,7 @@ from quorumquake.harness.features.resources import WindDown
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.system import machine_clock
+from quorumquake.reports.document.wrapping import COLUMNS, first_sentences
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
@@ -35,7 +35,7 @@ SLOWDOWN: Final = 4  # the rate of a slowed load is divided by this, so that the
 EARLY_CHECK_EVERY_S: Final = 120.0  # between two checks of the unfinished first epoch, which may last for hours
 EARLY_CHECK_PAUSE: Final = 4  # the pause after such a check is this multiple of its duration
 ANNOUNCED: Final = 10  # epochs with an anomaly
-_FINDING: Final = 500  # characters
+_FINDING_LINES: Final = 6
 
 
 class Epochs(Feature, OpensRecorder):
@@ -114,7 +114,8 @@ class Epochs(Feature, OpensRecorder):
         self._announced.add(number)
         if len(self._announced) <= ANNOUNCED:
             where = f" in epoch {number}" if self.chain.is_long else ""
-            self._watcher.say(f"anomaly{where}, for the verdict at the end: {printable(finding, _FINDING)}")
+            brief = first_sentences(finding, COLUMNS, _FINDING_LINES)
+            self._watcher.say(f"anomaly{where}, for the verdict at the end: {brief}")
 
     # For the chain.
 

@@ -10,7 +10,6 @@ from typing import Final
 
 from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.harness.core.errors import ExitCode, describe
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Run
 from quorumquake.harness.features.client_library import ClientLibrary
@@ -18,15 +17,18 @@ from quorumquake.harness.features.other_system import OtherSystem
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import (
+    Block,
+    Code,
+    Level,
+    Paragraph,
+    Section,
+    folded,
+)
+from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.verdicts import describe_equal, exits_in
 
 EVERY_S: Final = 1.0
-_SECTION: Final = """\
-{% for sentence, lines in exits %}
-<p><b>{{ sentence }}</b></p>
-{% if lines %}<pre class="lines">{% for line in lines %}<span>{{ line }}</span>
-{% endfor %}</pre>{% endif %}
-{% endfor %}"""
 
 
 class ExitWatch(Feature):
@@ -153,9 +155,11 @@ def _explain(failure: Exception) -> list[str]:
     return [sentence, *place]
 
 
-def exit_sections(results: Results, _folder: RunFolder) -> list[Section]:
+def exit_sections(results: Results, _folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the section on the servers that ended by themselves, if any did."""
-    exits = [(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))]
-    title = "Servers that ended by themselves"
-    gist = "no fault had stopped them"
-    return [Section("exits", title, gist, _SECTION, {"exits": exits}, is_open=True)] if exits else []
+    blocks: list[Block] = []
+    for equal in equal_failures(exits_in(results)):
+        first = equal[0]
+        log = Section("More of the log", [Code(first.lines)], fold="closed", level=Level.PAGE)
+        blocks += [Paragraph(f"{describe_equal(equal)}."), Code([] if first.recovered else first.evidence), log]
+    return [folded("exits", "Servers that ended by themselves", "no fault had stopped them", blocks, is_open=True)]

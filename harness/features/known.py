@@ -3,31 +3,18 @@
 ``checkers.shipped`` recognises the findings, and ``checkers.known`` decides what the verdict is without them.
 """
 
-from typing import Final
-
 from quorumquake.checkers.known import accept
 from quorumquake.checkers.shipped.runs import acceptable_findings, recognise_anomaly
 from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Section, Workload
+from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.feature import CheckCase, Feature, Features, Stage
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import Block, Paragraph, Section, Text, folded
+from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.release_bugs import bugs_section, builds_of
-
-_SECTION: Final = """\
-{% for entry in known %}
-{% set link, label = entry.entry.link, entry.entry.label %}
-<p><b>{% if link.startswith(("https://", "http://")) %}<a href="{{ link }}">{{ label }}</a>{% else %}
-{{- link | with_bug_links(results) }}
-{%- endif %}</b> ({{ entry.entry.anomaly }}): {{ entry.words(1) }}</p>
-<pre class="lines"><span>{{ entry.example }}</span></pre>
-{% endfor %}"""
-_LABELS: Final = """\
-{% for name, match in labels %}
-<p>{{ match.sentence_on("The anomaly " ~ name) | with_bug_links(results) }}</p>
-{% endfor %}"""
 
 
 class Known(Feature):
@@ -54,17 +41,25 @@ class Known(Feature):
         return accept(results, self.spec.accepted, self._shipped)
 
 
-def known_sections(results: Results, folder: RunFolder) -> list[Section]:
+def known_sections(results: Results, folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the sections on the known bugs of the run and of its release."""
-    sections: list[Section] = []
-    if labels := list(
-        dict.fromkeys((anomaly.name, anomaly.recognised) for anomaly in results.anomalies() if anomaly.recognised)
-    ):
-        title, gist = "Known bugs", "these anomalies still count"
-        sections.append(Section("shipped", title, gist, _LABELS, {"labels": labels}, "after anomalies", is_open=True))
-    if known := [entry for entry in entries_of([results.known]) if entry.covers]:
-        title, gist = "Known anomalies", "accepted, so they do not change the verdict"
-        sections.append(Section("known", title, gist, _SECTION, {"known": known}, "after anomalies", is_open=True))
-    if builds := builds_of(folder):
-        sections.append(bugs_section(builds))
-    return sections
+    matches = dict.fromkeys(
+        anomaly.recognised.sentence_on(f"The anomaly {anomaly.name}")
+        for anomaly in results.anomalies()
+        if anomaly.recognised
+    )
+    accepted: list[Block] = []
+    for known in entries_of([results.known]):
+        if known.covers:
+            entry = known.entry
+            name = Text(entry.label, link=entry.link) if entry.link.startswith(("https://", "http://")) else entry.link
+            accepted += [
+                Paragraph([name, f" ({entry.anomaly}): {known.words(1)}"]),
+                Paragraph(known.example, is_caption=True),
+            ]
+    builds = builds_of(folder)
+    return [
+        folded("shipped", "Known bugs", "these anomalies still count", list(map(Paragraph, matches)), is_open=True),
+        folded("known", "Known anomalies", "accepted, so they do not change the verdict", accepted, is_open=True),
+        *([bugs_section(builds)] if builds else []),
+    ]

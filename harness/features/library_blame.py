@@ -2,7 +2,6 @@
 
 import contextlib
 from functools import partial
-from typing import Final
 
 import numpy as np
 from msgspec.structs import replace
@@ -17,7 +16,7 @@ from quorumquake.checkers.models import together
 from quorumquake.harness.check.one_history import acceptable_names
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Checker, Section
+from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.verdict import Verdict, worst
 from quorumquake.harness.feature import CheckCase, Feature, Stage
 from quorumquake.harness.history.epoch_folder import common_history, epochs_of
@@ -26,15 +25,13 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.library import Mistake
 from quorumquake.harness.records.results import Results
-
-_SECTION: Final = """\
-{% for mistake in mistakes %}
-<p>{{ mistake.explanation | truncate(600) }}</p>
-{% if mistake.lines %}
-<pre class="lines">{% for line in mistake.lines %}<span>{{ line }}</span>
-{% endfor %}</pre>
-{% endif %}
-{% endfor %}"""
+from quorumquake.reports.document.model import (
+    Code,
+    Paragraph,
+    Section,
+    folded,
+)
+from quorumquake.reports.statistics.overview import Overview
 
 
 class LibraryBlame(Feature):
@@ -103,10 +100,10 @@ def _noted_elsewhere(case: CheckCase) -> list[Mistake]:
     return found
 
 
-def mistake_sections(results: Results, _folder: RunFolder) -> list[Section]:
+def mistake_sections(results: Results, _folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the section on the mistakes of the client library, if it made any."""
     own = (verdict for verdict in results.verdicts if verdict.checker == LibraryMistakes.name)
-    values = {"mistakes": [anomaly for verdict in own for anomaly in verdict.anomalies]}
-    title, gist = "Mistakes of the client", "one example of each kind; TiKV is not to blame for these"
-    section = Section("client", title, gist, _SECTION, values, "after anomalies", is_open=True)
-    return [section] if values["mistakes"] else []
+    mistakes = [anomaly for verdict in own for anomaly in verdict.anomalies]
+    blocks = [block for mistake in mistakes for block in (Paragraph(mistake.explanation), Code(mistake.lines or ()))]
+    gist = "one example of each kind; TiKV is not to blame for these"
+    return [folded("client", "Mistakes of the client", gist, blocks, is_open=True)]

@@ -4,13 +4,11 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import CheckCase, Feature
@@ -19,12 +17,11 @@ from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import (
+    Section,
+)
+from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.reach import reach_section
-
-_SECTION: Final = """\
-{{ parts.table(["event", "times", "meaning"], rows) }}
-<p class="caption">From the start of the main phase on. A bug that needs one of these events cannot show without it. \
-{{ notes | join(" ") }}</p>"""
 
 
 class ReachWatch(Feature):
@@ -123,7 +120,6 @@ def read_reach(path: Path) -> Reach | None:
     return read_json(path, Reach, "a table of what a run reached")
 
 
-def reach_sections(results: Results, _folder: RunFolder) -> list[Section]:
+def reach_sections(results: Results, _folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the section on what the run reached, if it counted that."""
-    reach = reach_section(results)
-    return [Section("reach", "What the run reached", reach["gist"], _SECTION, reach)] if reach else []
+    return [reach_section(results.reach)] if results.reach else []

@@ -21,6 +21,7 @@ from quorumquake.harness.feature.rare_hooks import FollowsAnomalies
 from quorumquake.harness.feature.services import AmendsSnapshots, FollowsSamples, watched_keys
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.fail_fast import FailFast
+from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.live.faults import RecentFaults
 from quorumquake.harness.live.load import RecentLoad
 from quorumquake.harness.live.servers import RecentServers
@@ -30,6 +31,7 @@ from quorumquake.harness.records.drill.disasters import DISASTER
 from quorumquake.harness.records.live import WINDOW_S, Finding, Mark, Snapshot
 from quorumquake.harness.records.series import Sample
 from quorumquake.harness.system import machine_clock
+from quorumquake.reports.document.wrapping import COLUMNS, first_sentences
 from quorumquake.workloads.parts.registry import traits_of
 
 EVERY_S: Final = 0.2  # of the real clock; the run asks ten times a second
@@ -37,7 +39,8 @@ LONGEST_PAUSE_S: Final = 1.0
 CPU_SHARE: Final = 0.01  # snapshots that would take more of a core come less often
 MOST_FINDINGS: Final = 20
 _MOST_EXITS: Final = 50
-_TEXT: Final = 400  # characters
+_FINDING_LINES: Final = 5
+_TEXT: Final = 1_000  # characters
 
 
 class Live(Feature, FollowsAnomalies, FollowsSamples):
@@ -97,7 +100,8 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
             self._more_findings += 1
         elif self._clock:
             at = self._clock.now() if anomaly.end_ns is None else anomaly.end_ns
-            text = _public(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+            explanation, _ = split_backtrace(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+            text = _public(first_sentences(explanation, COLUMNS, _FINDING_LINES))
             self._findings.append(Finding(at / SECOND, anomaly.name, text))
 
     def tick(self, recorded_until: int) -> None:

@@ -12,7 +12,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
-from quorumquake.reports.run.details import run_text
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.run.document import run_document
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import as_json
@@ -42,12 +43,13 @@ def failure_text(finished: Finished) -> str:
     folder = finished.folder
     seen, options = overview(finished.history), read_spec(folder).replay_options()
     story = build_story(folder, finished.results, finished.history)
-    text = run_text(finished.results, seen, report=folder.report, run=folder.path, replay_options=options, story=story)
+    document = run_document(finished.results, seen, folder, details=True, story=story, replay_options=options)
     ops = leading_anomaly(finished.results).ops if finished.results.anomalies() and not folder.is_long else []
     lines = [_describe(finished.history, index) for index in ops[:SHOWN]]
     operations = "".join(f"  {line}\n" for line in lines)
-    failure = f"{finished.failure}\n" if finished.failure else ""
-    return f"{failure}{text}" + (f"\nthe operations of the first anomaly:\n{operations}" if lines else "")
+    return f"{screen_text(document, details=True)}\n" + (
+        f"\nthe operations of the first anomaly:\n{operations}" if lines else ""
+    )
 
 
 def known_entries(finished: Finished) -> list[KnownEntry]:

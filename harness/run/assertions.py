@@ -8,7 +8,7 @@ from msgspec import UNSET
 
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 from quorumquake.reports.run.html import write_file_report
 
 

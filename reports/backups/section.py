@@ -5,11 +5,21 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.checkers.backups.checker import NAME, restore_text
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import count, duration, instant, upper_first
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import (
+    Block,
+    Bullets,
+    Figure,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    folded,
+)
 from quorumquake.reports.figures.lag import lag_figure
+from quorumquake.reports.statistics.overview import Overview
 
 _ROWS: Final = frozendict({
     "full backup": "full backups",
@@ -18,23 +28,14 @@ _ROWS: Final = frozendict({
     "restore": "restores, on each replica",
     "ingest": "ingests, on each replica",
 })
-_TEMPLATE: Final = """
-<p>{{ summary }}</p>
-<table class="numeric"><thead><tr><th>compared with the commits</th><th>number</th></tr></thead><tbody>
-{% for words, number in rows %}<tr><td>{{ words }}</td><td>{{ number }}</td></tr>{% endfor %}
-</tbody></table>
-{% if restores %}<h3>Restores</h3>
-<ul>{% for restore in restores %}<li>{{ restore }}</li>{% endfor %}</ul>{% endif %}
-{% if mishaps %}<h3>Failures and pauses</h3>
-<p>Faults or the harness cause these, so they are no anomalies.</p>
-<ul>{% for mishap in mishaps %}<li>{{ mishap }}</li>{% endfor %}</ul>{% endif %}
-{% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
-<p class="caption">Lag: how long ago PD gave out the oldest timestamp above the checkpoint. A disaster would lose the
-commits of that time.</p>{% endif %}
-"""
+_NO_ANOMALIES: Final = "Faults or the harness cause these, so they are no anomalies."
+_LAG: Final = (
+    "Lag: how long ago PD gave out the oldest timestamp above the checkpoint. A disaster would lose the commits of that"
+    " time."
+)
 
 
-def backup_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
+def backup_sections(results: Results, _folder: RunFolder, seen: Overview) -> list[Section]:
     """Return the section, if the run had backups."""
     if not (details := results.details_of(NAME)):
         return []
@@ -45,15 +46,18 @@ def backup_sections(results: Results, _folder: RunFolder | None = None) -> list[
     mishaps = [(time, f"a {what} failed: {error}") for time, what, error in details["errors"]]
     mishaps += [(time, f"the log backup paused: {reason}") for time, reason in details["pauses"]]
     mishaps += [(time, "the harness replaced the task of the log backup") for time in details.get("removals_ns", ())]
-    values = {
-        "summary": _summary(details),
-        "rows": [(words, f"{details['judged'].get(name, 0):,}") for name, words in _ROWS.items()],
-        "restores": restores,
-        "mishaps": [f"At {instant(time)}, {text}" for time, text in sorted(mishaps)],
-        "figure": partial(lag_figure, "backups", "the log backup", details) if lags else None,
-    }
+    rows = [Row([words, f"{details['judged'].get(name, 0):,}"]) for name, words in _ROWS.items()]
+    failures = Bullets([f"At {instant(time)}, {text}" for time, text in sorted(mishaps)])
+    blocks: list[Block] = [
+        Paragraph(_summary(details)),
+        Table(["compared with the commits", "number"], rows, figures=[1]),
+        Section("Restores", [Bullets(restores)]),
+        Section("Failures and pauses", [Paragraph(_NO_ANOMALIES), failures] if mishaps else []),
+    ]
+    if lags:
+        blocks.append(Figure(partial(lag_figure, "backups", "the log backup", details, seen.causes), _LAG))
     is_open = any(verdict.checker == NAME and verdict.valid is not True for verdict in results.verdicts)
-    return [Section(NAME, "Backups", gist, _TEMPLATE, values, "before faults", is_open)]
+    return [folded(NAME, "Backups", gist, blocks, is_open=is_open)]
 
 
 def _summary(details: Mapping[str, Any]) -> str:

@@ -235,6 +235,11 @@ def file_link(path: str | PurePath, anchor: str = "") -> str:
     return f"./{quote(str(path))}{anchor and f'#{anchor}'}"
 
 
+def folded(anchor: str, title: str, gist: str, blocks: Sequence[Block], *, is_open: bool = False) -> Section:
+    """Return a section that the page can fold, and that a terminal shows only with ``--details``."""
+    return Section(title, blocks, anchor=anchor, gist=gist, fold="open" if is_open else "closed", level=Level.DETAILS)
+
+
 def facts(values: Mapping[str, Words], level: Level = Level.SCREEN) -> list[Fact]:
     """Return a fact for each entry."""
     return [Fact(name, value, level=level) for name, value in values.items()]

@@ -27,10 +27,10 @@ def page_of(document: Document) -> str:
     )
 
 
-def blocks_html(blocks: Sequence[Block]) -> Markup:
-    """Return blocks for a section of another page, such as the report of a run."""
-    macros: Any = jinja_environment().get_template("document/blocks.html.j2").make_module(_helpers(()))
-    return macros.blocks(shown(blocks, Level.PAGE), 3)
+def blocks_html(blocks: Sequence[Block], bugs: Sequence[Recognition | None] = ()) -> Markup:
+    """Return blocks for another page, such as the report of a run. For ``bugs`` see ``Document``."""
+    macros: Any = jinja_environment().get_template("document/blocks.html.j2").make_module(_helpers(bugs))
+    return macros.blocks(shown(blocks, Level.PAGE), 2)
 
 
 def _helpers(bugs: Sequence[Recognition | None]) -> dict[str, Any]:
@@ -55,5 +55,5 @@ def _kind(block: Block) -> str:
 
 
 def _address(link: str) -> str:
-    """Return a link that can only lead to an anchor, a file or HTTPS, even if it comes from a stored file."""
-    return link if link.startswith(("#", "./", "https://")) else f"./{link}"
+    """Return a link that can only lead to an anchor, a file or the web, even if it comes from a stored file."""
+    return link if link.startswith(("#", "./", "https://", "http://")) else f"./{link}"

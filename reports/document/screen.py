@@ -42,11 +42,6 @@ def screen_text(document: Document, *, details: bool = False) -> str:
     return _coloured(_lines(document, Level.DETAILS if details else Level.SCREEN))
 
 
-def blocks_text(blocks: Sequence[Block], level: Level = Level.SCREEN) -> str:
-    """Return blocks without a headline, for a terminal that shows the verdict already."""
-    return _coloured(_blocks(shown(blocks, level), level)).lstrip("\n")
-
-
 def _coloured(lines: Iterable[Line]) -> str:
     console = Console(highlight=False)
     with console.capture() as capture:
@@ -74,11 +69,12 @@ def _lines(document: Document, level: Level) -> list[Line]:
 
 
 def _fitting(blocks: Sequence[Block], room: int) -> list[Block]:
-    """Drop the last optional facts until the blocks fit into ``room`` lines. Notes need no room."""
+    """Drop the last optional facts until the blocks fit into ``room`` lines. Notes and sections need no room."""
     kept = list(blocks)
     optional = [block for block in blocks if isinstance(block, Fact) and block.is_optional]
     while (
-        optional and len(list(_blocks([block for block in kept if not isinstance(block, Note)], Level.SCREEN))) > room
+        optional
+        and len(list(_blocks([block for block in kept if not isinstance(block, Note | Section)], Level.SCREEN))) > room
     ):
         kept.remove(optional.pop())
     return kept

@@ -1,21 +1,20 @@
 """The table of a drill in the report of its run."""
 
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import Note
-from quorumquake.reports.document.page import blocks_html
+from quorumquake.reports.document.model import Note, Section, folded
 from quorumquake.reports.drill.disasters import disaster_section
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.lines import lines_of
 from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.summary import summarise
 from quorumquake.reports.drill.table import column_meanings, cost_table, remark_notes, row_details
+from quorumquake.reports.statistics.overview import Overview
 
 
-def drill_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
+def drill_sections(results: Results, _folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the section, if the run was a drill."""
     table = table_of(results)
     if table is None:
@@ -31,7 +30,4 @@ def drill_sections(results: Results, _folder: RunFolder | None = None) -> list[S
         disaster_section(lines),
         column_meanings(),
     ]
-    values = {"content": blocks_html(blocks)}
-    return [
-        Section("drill", "What each failure has cost", gist, "{{ content }}", values, "after anomalies", is_open=True)
-    ]
+    return [folded("drill", "What each failure has cost", gist, blocks, is_open=True)]

@@ -19,8 +19,10 @@ _EXACTNESS: Final = (
 )
 
 
-def cost_table(lines: Sequence[Line], runs: int, limits: Sequence[LimitOutcome] = ()) -> Table:
-    """Return the table of so many runs. It marks the cells that break ``limits``."""
+def cost_table(
+    lines: Sequence[Line], runs: int, limits: Sequence[LimitOutcome] = (), titles: Level = Level.SUMMARY
+) -> Table:
+    """Return the table of so many runs. It marks the cells that break ``limits``, and has titles at that level."""
     broken = {(name, limit.column) for limit in limits for name, verdict in limit.rows.items() if verdict == "broken"}
     rows = []
     for number, line in enumerate(lines):
@@ -28,21 +30,21 @@ def cost_table(lines: Sequence[Line], runs: int, limits: Sequence[LimitOutcome] 
         is_repeated = (
             number > 0 and not line.cells and (line.state, line.why) == (lines[number - 1].state, lines[number - 1].why)
         )
-        rows.append(Row([_name(number, line), *cells], _note(line, "as above" if is_repeated else line.why)))
+        rows.append(Row([_name(number, line, titles), *cells], _note(line, "as above" if is_repeated else line.why)))
     heads = [[column.title, Text(column.term, is_aside=True, level=Level.SUMMARY)] for column in COLUMNS.values()]
     legend = [*_legend(lines, runs), *(['"!" marks a broken limit.'] if broken else [])]
     caption = [" ".join(legend), Text(f" {_EXACTNESS}", level=Level.PAGE)]
     return Table(["failure", *heads], rows, figures=range(1, len(heads) + 1), caption=caption)
 
 
-def _name(number: int, line: Line) -> Words:
+def _name(number: int, line: Line, titles: Level) -> Words:
     return [
         Text(line.name, link=f"#{_anchor(number)}" if _has_details(line) else ""),
         "*" if line.remarks else "",
         Text(
             "" if line.title == line.name else line.title,
             is_aside=True,
-            level=Level.SUMMARY if line.rows else Level.PAGE,
+            level=titles if line.rows else Level.PAGE,
         ),
     ]
 

@@ -9,7 +9,6 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import listed, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
@@ -17,25 +16,32 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaks import HOLDINGS, USAGE
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.usage import IN_BYTES, MEASURES, Usage
+from quorumquake.reports.document.model import (
+    Block,
+    Fact,
+    Figure,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    folded,
+)
 from quorumquake.reports.figures import plots
+from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.advisory import finding_sentence
 
 _STYLES: Final = [
     (colour, dashes) for dashes in ("-", "--", ":") for colour in (plots.OKAY, plots.FAILED, plots.UNSURE, plots.INK)
 ]
 _POINTS: Final = 400  # of a curve
-_TEMPLATE: Final = """
-{% for sentence in found %}<p><b>Leak.</b> {{ sentence }}</p>{% endfor %}
-{% if rows %}
-{{ parts.table(["an idle store must not keep", "stores that gave it back", "stores not judged"], rows) }}
-{% endif %}
-{% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
-<p class="caption">These curves decide no verdict: caches grow, and a restart resets all but the disk. A store is not
-measured while it is down, and no disk while any has a fault.</p>{% endif %}
-"""
+_HEADS: Final = ("an idle store must not keep", "stores that gave it back", "stores not judged")
+_CURVES: Final = (
+    "These curves decide no verdict: caches grow, and a restart resets all but the disk. A store is not measured while"
+    " it is down, and no disk while any has a fault."
+)
 
 
-def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
+def leak_sections(results: Results, folder: RunFolder, seen: Overview) -> list[Section]:
     """Return the section, if the run has measured its stores."""
     if not (leaks := results.leaks):
         return []
@@ -43,16 +49,15 @@ def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
     with contextlib.suppress(UsageError):  # the check has warned of it
         samples = [entry for entry in USAGE.read(folder) if isinstance(entry, Usage)]
     rows = [
-        (holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none"))
+        Row([holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none")])
         for name, holding in HOLDINGS.items()
     ]
-    values = {
-        "found": list(map(finding_sentence, leaks.found)),
-        "rows": rows if leaks.released or leaks.found else [],
-        "figure": partial(_figure, samples) if samples else None,
-    }
     gist = f"{upper_first(leaks.advisory().totals)}."
-    return [Section("leaks", "Leaks and resources", gist, _TEMPLATE, values, is_open=bool(leaks.found))]
+    blocks: list[Block] = [Fact("leak", finding_sentence(leak)) for leak in leaks.found]
+    blocks.append(Table(_HEADS, rows) if leaks.released or leaks.found else Paragraph(gist))
+    if samples:
+        blocks.append(Figure(partial(_figure, samples, seen.causes), _CURVES))
+    return [folded("leaks", "Leaks and resources", gist, blocks, is_open=bool(leaks.found))]
 
 
 def _figure(samples: Sequence[Usage], faults: Sequence[InjectedFault]) -> Markup:

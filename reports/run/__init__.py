@@ -1,6 +1,6 @@
-"""The report on one run or history: its page, its screens and its JSON. Start at ``html.py``.
+"""The report on one run or history: its page, its screens and its JSON.
 
-``screen.py`` prints the first screen, and ``--details`` prints ``details.py`` instead. Whatever qualifies a verdict
-must be a ``notice`` on that screen, and whatever the screen omits must be in the page. ``story.py`` builds the story of
-the leading anomaly from the parts in ``reports/story/``.
+``document.py`` builds what a terminal prints, from ``notes.py``, ``facts.py`` and the sections of the capabilities.
+``html.py`` puts the same warnings and sections on the page, beside the timeline, the plots and the story. Whatever the
+screen omits must be on the page. ``story.py`` builds the story of the leading anomaly from ``reports/story/``.
 """

@@ -5,13 +5,11 @@ template's escaping, and the page forbids itself to load anything, and to run an
 """
 
 import functools
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from markupsafe import Markup
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.crowding import doubted_in
@@ -21,10 +19,8 @@ from quorumquake.checkers.run.outline import LongHistory, compared_reads
 from quorumquake.checkers.run.stats import Outage
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.output_kinds import PAGE
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import duration, either
 from quorumquake.harness.core.verdict import Doubt, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -38,6 +34,8 @@ from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
+from quorumquake.reports.document.model import Note
+from quorumquake.reports.document.page import blocks_html
 from quorumquake.reports.epochs.section import (
     anomalies_of,
     epochs_figure,
@@ -49,7 +47,9 @@ from quorumquake.reports.epochs.section import (
 from quorumquake.reports.figures.lanes import draw_lanes, window_around
 from quorumquake.reports.pages.bug_links import recognitions_in
 from quorumquake.reports.pages.proofs import show_anomalies, show_incidents
-from quorumquake.reports.pages.render import jinja_environment, render_page
+from quorumquake.reports.pages.render import render_page
+from quorumquake.reports.run.document import added_sections
+from quorumquake.reports.run.notes import warning_notes
 from quorumquake.reports.run.reads import reads_section
 from quorumquake.reports.run.sections import kind_rows, leaders_section, outage_rows, statistics_sections
 from quorumquake.reports.run.story import build_story
@@ -60,8 +60,7 @@ from quorumquake.reports.statistics.overview import Overview, overview
 from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.timeline.embed import build_timeline
 from quorumquake.reports.timeline.payload import PARALLEL_ENTRIES
-from quorumquake.reports.words.faults import earlier_outage_words, untabled_outage, write_outage_words
-from quorumquake.reports.words.known_matches import entries_of
+from quorumquake.reports.words.faults import untabled_outage, write_outage_words
 from quorumquake.reports.words.leading import with_leading_first
 from quorumquake.reports.words.operations import OpView, Traces
 from quorumquake.reports.words.reach import missed_line
@@ -69,11 +68,6 @@ from quorumquake.reports.words.run_facts import applied_command, applied_setting
 from quorumquake.reports.words.verdicts import headline, leading_anomaly
 
 _FAULTS: Final = 200
-
-
-def added_sections(results: Results, folder: RunFolder) -> list[Section]:
-    """Return what the capabilities add to the report of a run."""
-    return [section for sections in declared("sections") for section in sections(results, folder)]
 
 
 def write_run_report(
@@ -94,15 +88,12 @@ def write_run_report(
     results = results or RESULTS_FILE.read(folder.results, Results) or Results()
     results.warnings += [warning] if warning else []
     spec |= {"trace_url": trace_url} if trace_url else {}
-    added = added_sections(results, folder)
     if isinstance(history, LongHistory):
-        page = _render_long_run(folder, results, history, spec, added)
+        page = _render_long_run(folder, results, history, spec)
     else:
         leaders = read_leaders(folder)
         logs = NodeLogs.open(folder)
-        page = render_report(
-            results, history, spec, leaders, logs, facts=run_facts(folder), sections=added, folder=folder
-        )
+        page = render_report(results, history, spec, leaders, logs, facts=run_facts(folder), folder=folder)
     write_whole(folder.report, page.encode())
     return folder.report
 
@@ -112,10 +103,7 @@ def write_epoch_report(epoch: EpochFolder, results: Results, history: History) -
     spec = SPEC_FILE.read(epoch.run.spec, Content)
     facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
     logs = NodeLogs.open(epoch.run)
-    added = added_sections(results, epoch.run)
-    page = render_report(
-        results, history, spec, (), logs, facts=facts, sections=added, folder=epoch.run, page=epoch.report
-    )
+    page = render_report(results, history, spec, (), logs, facts=facts, folder=epoch.run, page=epoch.report)
     write_whole(epoch.report, page.encode())
     return epoch.report
 
@@ -143,15 +131,14 @@ def render_report(
     logs: NodeLogs | None = None,
     *,
     facts: Mapping[str, str] | None = None,
-    sections: Sequence[Section] = (),
     folder: RunFolder | None = None,
     page: Path | None = None,
 ) -> str:
     """Return the report on a history of a run, or from any file that ``check`` takes, as HTML.
 
     ``spec`` is the content of ``spec.json``, if there is one. ``facts`` are for the header, see ``run_facts``.
-    ``sections`` are what the features of the run add. ``folder`` has the evidence of the run. ``page`` is where the
-    report will be, if it is not ``report.html`` in this folder.
+    ``folder`` has the evidence of the run and the records of its capabilities. ``page`` is where the report will be, if
+    it is not ``report.html`` in this folder.
     """
     spec = spec or {}
     results = with_leading_first(results)
@@ -185,7 +172,7 @@ def render_report(
         results,
         seen,
         spec,
-        sections,
+        folder,
         series_notes(series),
         facts=facts or {},
         incidents=show_incidents(history, results, traces),
@@ -203,9 +190,7 @@ def render_report(
     )
 
 
-def _render_long_run(
-    folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], sections: Sequence[Section]
-) -> str:
+def _render_long_run(folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any]) -> str:
     """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
     results = with_leading_first(results)
     seen = overview(history, _threads(spec))
@@ -216,7 +201,7 @@ def _render_long_run(
         results,
         seen,
         spec,
-        sections,
+        folder,
         series_notes(read_series(folder)),
         facts=run_facts(folder),
         length_ns=seen.duration_ns,
@@ -255,19 +240,17 @@ def _render(
     results: Results,
     seen: Overview,
     spec: Mapping[str, Any],
-    sections: Sequence[Section],
-    of_servers: list[tuple[str, str]],
+    folder: RunFolder | None,
+    of_servers: Sequence[Note],
     **values: Any,
 ) -> str:
     """Render the report's HTML from the results, the overview, the features' sections and further ``values``."""
-    placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
-    for section in sections:
-        template = jinja_environment().from_string('{% import "pages/parts.html.j2" as parts %}' + section.template)
-        content = template.render({"seen": seen, "results": results, **section.values})
-        placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
+    sections = added_sections(results, folder, seen) if folder else []
+    bugs = recognitions_in(results)
     story_leads = leads(values["story"], results)
     results = beside_story(results, values["story"])
     write_outage = untabled_outage(results)
+    notes = [*_page_notes(spec, results, story_leads=story_leads), *warning_notes(results, seen), *of_servers]
     return render_page(
         "run/page",
         headline(results),
@@ -278,46 +261,34 @@ def _render(
         results=results,
         seen=seen,
         story_leads=story_leads,
-        notes=_notes(spec, results, seen, story_leads=story_leads) + of_servers,
+        notes=blocks_html(notes, bugs),
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         missed=missed_line(results),
-        sections=placed,
+        gists={section.anchor: section.gist for section in sections},
+        open_sections=blocks_html([section for section in sections if section.fold == "open"], bugs),
+        other_sections=blocks_html([section for section in sections if section.fold != "open"], bugs),
         outages=outage_rows(seen.outages),
         write_outage=write_outage_words(write_outage, seen.causes),
         write_outage_length=duration(write_outage.length) if write_outage else "",
         doubted=doubted_in(results) if results.valid == "unknown" else [],
-        bugs=recognitions_in(results),
+        bugs=bugs,
         options=applied_settings(spec),
         command=applied_command(spec),
         **values,
     )
 
 
-def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_leads: bool) -> list[tuple[str, str]]:
-    notes: list[tuple[str, str]] = []
+def _page_notes(spec: Mapping[str, Any], results: Results, *, story_leads: bool) -> Iterator[Note]:
     if results.stage != "judged":
-        notes.append(("Not checked.", "The run ended before its history was checked. Run: quorumquake check."))
-    if results.exceeds_assumptions or any(fault.exceeds_assumptions for fault in seen.faults):
-        text = "TiKV does not promise to survive all of these faults. An anomaly is expected here and shows no defect."
-        notes.append(("The faults exceeded the system's assumptions.", text))
+        yield Note("not checked", "The run ended before its history was checked. Run: quorumquake check.")
     if bug := BUGS.get(str(spec.get("bug"))):
         is_bank = results.workload == "bank"  # ``bug.expects`` names only the anomalies of the bank
         names = [anomaly.name for anomaly in (*results.anomalies(), *results.accepted())]
         found = [name for name in names if name in bug.expects or not is_bank]
         missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"
         outcome = f"was found: {found[0]}" if found else missing
-        notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
+        yield Note("planted bug", f"{bug.name}. {bug.summary} Seen in {bug.seen_in}. It {outcome}.")
     if results.incidents or story_leads:  # otherwise the summary has it
-        of_client = [verdict for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS and verdict.note]
-        notes += [
-            ("Client library:", verdict.note) for verdict in of_client if Doubt.NOT_READ_BACK not in verdict.doubts
-        ]
-    notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
-    if earlier := earlier_outage_words(results):
-        notes.append(("Note.", earlier))
-    if results.failure:
-        heading = "Stopped early:" if results.stopped_early else "The run ended with an error:"
-        notes.append((heading, results.failure))
-    if results.interrupted:
-        notes.append(("Interrupted.", "The verdict is about what was recorded until then."))
-    return notes
+        for verdict in results.verdicts:
+            if verdict.checker in CLIENT_CHECKERS and verdict.valid is not True:
+                yield Note("client library", "" if Doubt.NOT_READ_BACK in verdict.doubts else verdict.note)

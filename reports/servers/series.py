@@ -11,6 +11,7 @@ from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.series import LEAST_IDLE, PD_LEADER, SERIES, UP, Sample, Server
+from quorumquake.reports.document.model import Note
 
 MEASURES: Final = ("leaders", "lag", "slow", "cpu", "memory")  # fields of ``Server``
 EVICTED: Final = "evicted"
@@ -101,9 +102,9 @@ def _extend[V: (float, str)](spans: list[Span[V]], span: Span[V]) -> None:
         spans.append(span._replace(begin=max(span.begin, spans[-1].end)) if spans else span)
 
 
-def series_notes(series: Series) -> list[tuple[str, str]]:
+def series_notes(series: Series) -> list[Note]:
     """Return a heading and a sentence for evictions, and for an overload. Both can look like the effect of a fault."""
-    notes: list[tuple[str, str]] = []
+    notes: list[Note] = []
     evicted = {
         store: found
         for store, views in series.views.items()
@@ -112,7 +113,7 @@ def series_notes(series: Series) -> list[tuple[str, str]]:
     if evicted:
         named = [f"{store} ({_period(spans)})" for store, spans in islice(evicted.items(), _NAMED_EVICTIONS)]
         more = [f"{len(evicted) - len(named)} more"] if len(evicted) > len(named) else []
-        notes.append(("Eviction.", f"PD kept leaders away from {listed(named + more)}, which it considered slow."))
+        notes.append(Note("eviction", f"PD kept leaders away from {listed(named + more)}, which it considered slow."))
     overloads = series.overloads()
     longest = max(overloads, key=lambda span: span.end - span.begin, default=None)
     if longest and longest.end - longest.begin >= _LONG_OVERLOAD_NS:
@@ -120,7 +121,7 @@ def series_notes(series: Series) -> list[tuple[str, str]]:
             f"The machine of the harness had almost no idle CPU for {_length(overloads) / _length(series.busy):.0%} of "
             f"the time, longest {_period([longest])}. That, and not a fault, may explain slow or failed operations."
         )
-        notes.append(("Overloaded machine.", text))
+        notes.append(Note("overloaded machine", text))
     return notes
 
 

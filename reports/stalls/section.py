@@ -7,33 +7,39 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from quorumquake.checkers.stalls.checker import NAME
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import (
+    Figure,
+    Level,
+    Paragraph,
+    Section,
+    folded,
+)
 from quorumquake.reports.figures import plots
 from quorumquake.reports.stalls.words import probe_gist
+from quorumquake.reports.statistics.overview import Overview
 
-_TEMPLATE: Final = """
-<p>A healthy majority must serve within {{ bound }}. A longer outage is no stall while a fault excuses it.</p>
-<div class="scroll">{{ figure(seen.causes) }}</div>
-<p class="caption">A thin bar: the probes were served. A thick bar: they failed. No bar: there was no probe, as in an
-idle region or while PD gave no timestamp. Without <code>--probes</code> or the nemesis <code>outage</code>, the probes
-begin after the final reads.{% if hidden %} {{ hidden }} more with shorter outages are left out.{% endif %}</p>
-"""
+_BARS: Final = (
+    "A thin bar: the probes were served. A thick bar: they failed. No bar: there was no probe, as in an idle region or"
+    " while PD gave no timestamp. Without --probes or the nemesis outage, the probes begin after the final reads."
+)
 
 
-def availability_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
+def availability_sections(results: Results, _folder: RunFolder, seen: Overview) -> list[Section]:
     """Return the section, if the run had probes."""
     details = results.details_of(NAME)
     if not (rows := details.get("availability")):
         return []
     hidden = details["regions"] - sum(bool(row["region"]) for row in rows)
-    values = {"bound": details["bound"], "figure": partial(_figure, rows), "hidden": hidden}
+    promise = f"A healthy majority must serve within {details['bound']}."
+    promise += " A longer outage is no stall while a fault excuses it."
+    caption = _BARS + (f" {hidden} more with shorter outages are left out." if hidden else "")
+    blocks = [Paragraph(promise, level=Level.PAGE), Figure(partial(_figure, rows, seen.causes), caption)]
     is_open = any(verdict.checker == NAME and verdict.valid is not True for verdict in results.verdicts)
-    title = "Availability by region"
-    return [Section("regions", title, probe_gist(results), _TEMPLATE, values, "before faults", is_open)]
+    return [folded("regions", "Availability by region", probe_gist(results), blocks, is_open=is_open)]
 
 
 def _figure(rows: Sequence[Mapping[str, Any]], faults: Sequence[InjectedFault]) -> Markup:

@@ -3,12 +3,22 @@
 from typing import Final
 
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.records.storm.entries import read_storm
+from quorumquake.harness.records.storm.entries import RangeProgram, read_storm
+from quorumquake.reports.document.model import (
+    Block,
+    Level,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    Text,
+    folded,
+)
+from quorumquake.reports.statistics.overview import Overview
 
 _SHOWN: Final = 10  # suspects
 _ROWS: Final = frozendict({
@@ -24,32 +34,24 @@ _ROWS: Final = frozendict({
     "rollbacks": "merges that were rolled back",
     "destroyed": "replicas destroyed",
 })
-_TEMPLATE: Final = """
-<table class="numeric"><tbody>
-{% for number, words in rows %}<tr><td>{{ words }}</td><td>{{ number }}</td></tr>{% endfor %}
-</tbody></table>
-{% for program in suspects %}
-<h3>Range {{ program.range }}, from {{ instant(program.start) }}:
-{{ "stayed parked" if program.outcome == "parked" else "parked, and caught up later" }}</h3>
-<p><code>{{ program.program }}</code></p>
-<p>Its stores, from 1 on: {{ program.stores | join(", ") }}. When it was parked: {{
-    program.obstacles | join("; ") }}.</p>
-{% endfor %}
-{% if hidden > 0 %}<p class="caption">storm.jsonl has {{ hidden }} more that were parked.</p>{% endif %}
-"""
 
 
-def storm_sections(results: Results, folder: RunFolder) -> list[Section]:
+def storm_sections(results: Results, folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the section, if the run was a storm."""
     if MEASURED not in (details := results.details_of(STORM)):
         return []
     numbers = {**details, **details["outcomes"]}
     suspects = [program for program in read_storm(folder).programs if program.obstacles]
     suspects.sort(key=lambda program: program.outcome != "parked")
-    values = {
-        "rows": [(f"{numbers[name]:,}", words) for name, words in _ROWS.items() if name in numbers],
-        "suspects": suspects[:_SHOWN],
-        "hidden": len(suspects) - _SHOWN,
-        "instant": instant,
-    }
-    return [Section(STORM, "Storm", f"{details[MEASURED]}.", _TEMPLATE, values, "before faults", "parked" in numbers)]
+    rows = [Row([words, f"{numbers[name]:,}"]) for name, words in _ROWS.items() if name in numbers]
+    blocks: list[Block] = [Table(["what", "number"], rows, figures=[1]), *map(_suspect, suspects[:_SHOWN])]
+    if hidden := len(suspects[_SHOWN:]):
+        blocks.append(Paragraph(f"storm.jsonl has {hidden} more that were parked.", is_caption=True, level=Level.PAGE))
+    return [folded(STORM, "Storm", f"{details[MEASURED]}.", blocks, is_open="parked" in numbers)]
+
+
+def _suspect(program: RangeProgram) -> Section:
+    outcome = "stayed parked" if program.outcome == "parked" else "parked, and caught up later"
+    state = f"Its stores, from 1 on: {', '.join(program.stores)}. When it was parked: {'; '.join(program.obstacles)}."
+    blocks = [Paragraph(Text(program.program, is_code=True)), Paragraph(state)]
+    return Section(f"Range {program.range}, from {instant(program.start)}: {outcome}", blocks, level=Level.PAGE)

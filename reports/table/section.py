@@ -5,18 +5,24 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.table.checker import Tally
-from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ENGINE_READS
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.table.selects import KIND_WORDS, TABLE
+from quorumquake.reports.document.model import (
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    folded,
+)
+from quorumquake.reports.statistics.overview import Overview
 
-_TEMPLATE: Final = """\
-{{ parts.table(["what", "times"], rows) }}
-{% for note in notes %}<p>{{ note }}</p>{% endfor %}
-<p class="caption">A select has an answer for each region and page. The stores count the requests that their engine \
-served, also those that then met a lock.</p>"""
+_ANSWERS: Final = (
+    "A select has an answer for each region and page. The stores count the requests that their engine served, also"
+    " those that then met a lock."
+)
 
 
 class Selects(NamedTuple):
@@ -48,7 +54,7 @@ class Selects(NamedTuple):
         return f"selects did not use {listed(missing, 'or')}" if missing else ""
 
 
-def table_sections(results: Results, _folder: RunFolder | None = None) -> list[Section]:
+def table_sections(results: Results, _folder: RunFolder, _seen: Overview) -> list[Section]:
     """Return the section on the selects; none unless the workload is ``table``."""
     if (selects := Selects.of(results)) is None:
         return []
@@ -66,9 +72,7 @@ def table_sections(results: Results, _folder: RunFolder | None = None) -> list[S
     notes = [f"Not tested: the {untested}."] if (untested := selects.untested()) else []
     if tally.in_doubt:
         notes.append(f"Not judged: {count(tally.in_doubt, 'select')}, with too many transfers of unknown outcome.")
-    notes += [
-        f"Stores refused {count(times, 'query', 'queries')}: {printable(why)}" for why, times in tally.refusals.items()
-    ]
-    rows = [[name, f"{times:,}"] for name, times in counts.items()]
-    values = {"rows": rows, "notes": notes}
-    return [Section("selects", "Reads through the coprocessor", selects.totals(), _TEMPLATE, values, "before faults")]
+    notes += [f"Stores refused {count(times, 'query', 'queries')}: {why}" for why, times in tally.refusals.items()]
+    rows = [Row([name, f"{times:,}"]) for name, times in counts.items()]
+    blocks = [Table(["what", "times"], rows, figures=[1], caption=_ANSWERS), *map(Paragraph, notes)]
+    return [folded("selects", "Reads through the coprocessor", selects.totals(), blocks)]

@@ -127,10 +127,10 @@ class LiveLine(Watcher):
     def line(self) -> Text:
         """Return the line as it is now."""
         counts = self.counts
-        text = Text(no_wrap=True, overflow="ellipsis")
         if self._step:
             passed = int(machine_clock.monotonic() - self._step_since)
-            return text.append(printable(self._step, 100)).append(f"  {passed} s" if passed else " ...", style="dim")
+            return Text(printable(self._step)).append(f"  {passed} s" if passed else " ...", style="dim")
+        text = Text(no_wrap=True, overflow="ellipsis")
         text.append(f"{counts[INVOKE]:,} operations", style="bold")
         is_long = bool(self._judged)  # only a run with epochs is judged in parts
         for outcome, style in () if is_long and self._live else ((OK, "green"), (FAIL, "yellow"), (INFO, "magenta")):

@@ -5,15 +5,18 @@ from typing import Final
 
 from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import listed, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import (
+    Paragraph,
+    Section,
+    folded,
+)
 from quorumquake.reports.rules.section import rule_heading
 
 _NAME: Final = 60  # characters
 _SENTENCE: Final = 2_000
-_FINDINGS: Final = "{% for sentence in found %}<p>{{ sentence }}</p>{% else %}<p>It has found nothing.</p>{% endfor %}"
 
 
 def advisory_title(name: str, rule: str = "") -> str:
@@ -53,14 +56,14 @@ def finding_sentence(finding: Anomaly) -> str:
 
 
 def advisory_sections(results: Results, check: str, title: str) -> list[Section]:
-    """Return a section of the HTML report that lists the findings of a check; none if the run lacks that check."""
+    """Return a section that lists the findings of a check; none if the run lacks that check."""
     return [
-        Section(
+        folded(
             check,
             title,
             advisory.totals,
-            _FINDINGS,
-            {"found": list(map(finding_sentence, advisory.found))},
+            [Paragraph(finding_sentence(finding)) for finding in advisory.found]
+            or [Paragraph("It has found nothing.")],
             is_open=bool(advisory.found),
         )
         for advisory in results.advisories()

@@ -1,13 +1,13 @@
 """Words for the server events that a run reached: their table, and the line that names the missing events."""
 
 import re
-from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
-from quorumquake.harness.core.text import count, listed, printable, upper_first
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.records import reach as rows
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import Level, Row, Section, Table, Text, folded
 
 _MEANINGS: Final = frozendict({
     rows.ELECTIONS: "A region elected a leader, also because PD moved it.",
@@ -21,8 +21,6 @@ _MEANINGS: Final = frozendict({
     rows.LOCKS_RESOLVED: "A client committed or rolled back a lock that another one had left.",
 })
 _PLURAL: Final = re.compile(r"(?<=sh)es\b|s\b")
-_LINES: Final = 3  # of the table on a terminal
-_PHRASE: Final = 200  # characters
 
 
 def row_name(row: str) -> str:
@@ -57,49 +55,23 @@ def missed_line(results: Results) -> str:
     return missed_words(results.reach) if results.reach and results.valid is True else ""
 
 
-def reach_lines(results: Results) -> list[str]:
-    """Return the counts of server events as a table for the terminal, with notes; empty without counts."""
-    reach = results.reach
-    if not reach:
-        return []
-    if len(reach.not_measured()) == len(ROWS):
-        return _notes(reach, "not measured")
-    columns = [_column(reach, ROWS[at : at + _LINES]) for at in range(0, len(ROWS), _LINES)]
-    return [*map("   ".join, zip(*columns, strict=True)), *_notes(reach, "- is not measured")]
-
-
-def _column(reach: Reach, names: Sequence[str]) -> list[str]:
-    numbers = [_number(reach, row, "-") for row in names]
-    left, right = max(map(len, names)), max(map(len, numbers))
-    return [f"{row_name(row):<{left}} {number:>{right}}" for row, number in zip(names, numbers, strict=True)]
-
-
-def _number(reach: Reach, row: str, unmeasured: str) -> str:
-    found = reach.counts.get(row)
-    return unmeasured if found is None else f"{found:,}"
-
-
-def _notes(reach: Reach, unmeasured: str) -> list[str]:
-    """Return notes on why counts of server events are missing, or may be too low or too high.
-
-    ``unmeasured`` is the label that begins the note on missing counts.
-    """
-    notes = [f"{unmeasured}: {printable(reach.why, _PHRASE)}"] if reach.not_measured() else []
+def reach_section(reach: Reach) -> Section:
+    """Return the table of server events, with notes on counts that are missing, or may be too low or too high."""
+    table_rows = []
+    for row in ROWS:
+        times = reach.counts.get(row)
+        number = "not measured" if times is None else f"{times:,}"
+        table_rows.append(Row([row_name(row), number, Text(_MEANINGS[row], level=Level.PAGE)]))
+    notes = ["From the start of the main phase on. A bug that needs one of these events cannot show without it."]
+    if reach.not_measured():
+        notes.append(f"Not measured: {reach.why}.")
     if reach.gaps:
-        notes.append(f"there may have been more: {printable(listed(reach.gaps), _PHRASE)} could not always be read")
+        notes.append(f"There may have been more: {listed(reach.gaps)} could not always be read.")
     if reach.shared:
-        notes.append("the numbers include the work of all other users of this cluster")
-    return notes
-
-
-def reach_section(results: Results) -> dict[str, Any]:
-    """Return the gist, rows and notes of the report's table of server events; empty without counts."""
-    reach = results.reach
-    if not reach:
-        return {}
+        notes.append("The numbers include the work of all other users of this cluster.")
+    table = Table(
+        ["event", "times", Text("meaning", level=Level.PAGE)], table_rows, figures=[1], caption=" ".join(notes)
+    )
     seen = len(ROWS) - len(reach.not_seen()) - len(reach.not_measured())
-    return {
-        "gist": f"{seen} of {len(ROWS)} kinds of events were seen in the servers",
-        "rows": [(row_name(row), _number(reach, row, "not measured"), _MEANINGS[row]) for row in ROWS],
-        "notes": [f"{upper_first(note)}." for note in _notes(reach, "not measured")],
-    }
+    gist = f"{seen} of {len(ROWS)} kinds of events were seen in the servers"
+    return folded("reach", "What the run reached", gist, [table])

@@ -1,4 +1,4 @@
-"""Says what the tested release is known to have: in one line, and as a section of a report."""
+"""Says what the tested release is known to have: in two sentences, and as a section of a report."""
 
 import contextlib
 from collections.abc import Sequence
@@ -8,22 +8,22 @@ import msgspec
 
 from quorumquake.harness.config.image_names import LOCAL_TAG, split_image
 from quorumquake.harness.config.options import SERVERS
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.known import UNRELEASED, link_label
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
 from quorumquake.harness.stored.spec import read_description
+from quorumquake.reports.document.model import (
+    Level,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    Text,
+)
 from quorumquake.reports.words.run_facts import store_versions
 
 KNOWN_BUGS: Final = "known bugs"  # the name of the line on a screen
-_SECTION: Final = """\
-<p>{{ subject }} {{ method }}</p>
-{% if certain %}<h3>It has</h3>
-{{ parts.bugs(certain) }}{% endif %}
-{% if possible %}<details><summary>It may have {{ possible | length }}{{ " more" if certain }}</summary>
-<p class="sub">{{ doubt }}</p>
-{{ parts.bugs(possible) }}</details>{% endif %}"""
 
 
 class _Upgrade(msgspec.Struct):
@@ -74,30 +74,30 @@ def described_builds(description: Any) -> list[Build]:
     ]
 
 
-def bugs_line(builds: Sequence[Build]) -> str:
-    """Count the known bugs of these builds in one line, and name the newest patch; empty without builds.
+def bugs_line(builds: Sequence[Build], subject: str = "The tested build") -> str:
+    """Count the known bugs of these builds in a sentence, and name the newest patch in another; empty without builds.
 
-    If no upgrade would mend a bug, the line counts the fixes that wait for a release instead. It never has a zero,
-    which would read as "no bugs".
+    If no upgrade would mend a bug, the second sentence counts the fixes that wait for a release instead. The text never
+    has a zero, which would read as "no bugs".
     """
     if not builds:
         return ""
     bugs = known_bugs(builds)
     certain, possible = _split(bugs)
     if certain:
-        counted = f"has {_counts(certain)}" + (f"; may have {len(possible)} more" if possible else "")
+        counted = f"has {_counts(certain)}" + (f", and may have {len(possible)} more" if possible else "")
     else:
         counted = f"may have {_counts(possible)}" if possible else "may have bugs that we do not list"
     newest, waiting = newest_patch(builds[0]), sum(bool(bug.fixed_on) for bug in bugs)
     if waiting and builds[0].name == newest and not any(bug.fixed_in for bug in bugs):
-        return f"{counted}; {waiting} {UNRELEASED}"
-    return f"{counted}; newest known patch {newest}"
+        return f"{subject} {counted}. Of these, {waiting} {'is' if waiting == 1 else 'are'} {UNRELEASED}."
+    return f"{subject} {counted}. The newest known patch is {newest}."
 
 
 def named_bugs_line(builds: Sequence[Build]) -> str:
-    """Return ``bugs_line`` after the version of the stores, for a screen on several releases."""
+    """Return ``bugs_line`` with the version of the stores, for a screen on several releases."""
     versions = [build.name for build in builds if build.component == "TiKV" and build.version]
-    return f"{listed(versions)} {bugs_line(builds)}" if versions else bugs_line(builds)
+    return bugs_line(builds, f"TiKV {listed(versions, 'or')}") if versions else bugs_line(builds)
 
 
 def _split(bugs: Sequence[KnownBug]) -> tuple[list[KnownBug], list[KnownBug]]:
@@ -106,7 +106,8 @@ def _split(bugs: Sequence[KnownBug]) -> tuple[list[KnownBug], list[KnownBug]]:
 
 def _counts(bugs: Sequence[KnownBug]) -> str:
     fixed = sum(bool(bug.fixed_in) for bug in bugs)
-    return ", ".join(f"{number} {word}" for number, word in ((fixed, "serious"), (len(bugs) - fixed, "open")) if number)
+    numbers = ((fixed, "serious"), (len(bugs) - fixed, "open"))
+    return f"{listed([f'{number} {word}' for number, word in numbers if number])} {'bug' if len(bugs) == 1 else 'bugs'}"
 
 
 def method_words() -> str:
@@ -133,11 +134,21 @@ def bugs_section(builds: Sequence[Build]) -> Section:
     doubt = "We do not know in which release each of these bugs began."
     if others:
         doubt = f"We do not know the tested {listed(others)} as a release; a hotfix, a nightly or an own build differs."
-    values = {
-        "subject": f"This is about {listed(names)}.",
-        "method": method_words(),
-        "doubt": doubt,
-        "certain": bug_rows(certain),
-        "possible": bug_rows(possible),
-    }
-    return Section("release-bugs", "Bugs of this release", bugs_line(builds), _SECTION, values, "after anomalies")
+    may_have = [Paragraph(doubt, is_caption=True), _bug_table(possible)] if possible else []
+    blocks = [
+        Paragraph(f"This is about {listed(names)}. {method_words()}"),
+        Section("It has", [_bug_table(certain)]),
+        Section(f"It may have {len(possible)}{' more' if certain else ''}", may_have, fold="closed"),
+    ]
+    return Section(
+        "Bugs of this release", blocks, anchor="release-bugs", gist=bugs_line(builds), fold="closed", level=Level.PAGE
+    )
+
+
+def _bug_table(bugs: Sequence[KnownBug]) -> Table:
+    rows = []
+    for bug in bugs:
+        title = bug.title if bug.title.startswith(bug.component) else f"{bug.component}: {bug.title}"
+        report = Text(link_label(bug.link), link=bug.link) if bug.link.startswith("https://") else "none upstream"
+        rows.append(Row([title, bug.harm, bug.fix or "no fix known", report]))
+    return Table(["bug", "harm", "state", "report"], rows)

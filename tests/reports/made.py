@@ -19,9 +19,14 @@ from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.run.html import added_sections, render_report
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.run.document import run_document
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.statistics.overview import Overview
 
 ACCOUNTS, BALANCE = 8, 100
+
+NO_FOLDER = RunFolder(Path("runs/x"))
 
 
 class Bank:
@@ -135,7 +140,15 @@ def spec(**changes: Any) -> dict[str, Any]:
 
 def page(judged: Results, history: History, **changes: Any) -> str:
     """The report of a run with these options."""
-    return render_report(judged, history, spec(**changes), sections=added_sections(judged, RunFolder(Path())))
+    return render_report(judged, history, spec(**changes), folder=NO_FOLDER)
+
+
+def screen(judged: Results, seen: Overview, folder: RunFolder = NO_FOLDER, **options: Any) -> str:
+    return screen_text(run_document(judged, seen, folder, **options))
+
+
+def details(judged: Results, seen: Overview, folder: RunFolder = NO_FOLDER, **options: Any) -> str:
+    return screen_text(run_document(judged, seen, folder, details=True, **options), details=True) + "\n"
 
 
 def verdicts(*anomalies: Anomaly) -> list[Verdict]:

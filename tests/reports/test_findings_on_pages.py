@@ -27,6 +27,7 @@ from quorumquake.reports.index.page import write_index
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.stalls.section import availability_sections
+from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import headline
 from tests.reports import made
 from tests.support.programs import carry_out, program_of
@@ -147,4 +148,7 @@ def test_a_valid_run_opens_with_its_outage_of_writes_and_not_with_the_probes():
     assert not re.search("probe|51 led|member of PD", top)
     assert 'The longest outage of writes took <a href="#performance">22.5 s</a>' in top
     assert "51 led" in rest
-    assert availability_sections(results)[0].gist == "1 region probed from 55 s on; no outage in that time"
+    assert (
+        availability_sections(results, made.NO_FOLDER, overview(HISTORY))[0].gist
+        == "1 region probed from 55 s on; no outage in that time"
+    )

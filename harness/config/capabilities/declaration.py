@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Self, cast
 
-type Part = Literal["features", "proofs", "sections", "stories", "story_additions", "screens", "commands", "rounds"]
+type Part = Literal["features", "proofs", "sections", "stories", "story_additions", "commands", "rounds"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,10 +53,10 @@ class Declaration(NamedTuple):
         measures: the seconds in its verdicts that a gate can limit: each name, and why a run may lack that figure.
         features: subclasses of ``Feature``, which act in a run. A ``RecordedCheck`` has the record and the checkers.
         proofs: mappings from the id of a shipped finding to its ``Proof``; see ``checkers.shipped``.
-        sections: functions from the results and the run folder to sections of the report. They run for every report.
+        sections: functions from the results, the run folder and the ``Overview`` of any run to sections of its
+            document. Their level says whether the screen shows them, or only the page.
         stories: functions that tell the whole story of its own anomalies; see ``reports.run.story``.
         story_additions: functions that add to the story of any anomaly.
-        screens: functions from the results to the text below the verdict of a run on the terminal.
         commands: commands of click.
         rounds: subclasses of ``Sort``, the sorts of rounds of ``explore``.
     """
@@ -70,6 +70,5 @@ class Declaration(NamedTuple):
     sections: tuple[str, ...] = ()
     stories: tuple[str, ...] = ()
     story_additions: tuple[str, ...] = ()
-    screens: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     rounds: tuple[str, ...] = ()

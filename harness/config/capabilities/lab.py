@@ -40,6 +40,5 @@ DECLARATION: Final = Declaration(
     reserved=("max-rate", "speed"),
     features=("harness.lab.costs:LabCosts", "harness.lab.feature:Lab"),
     sections=("reports.lab.section:lab_sections",),
-    screens=("reports.lab.screen:costs_screen",),
     commands=("harness.cli.lab.parser:lab",),
 )

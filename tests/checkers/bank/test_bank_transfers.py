@@ -11,7 +11,7 @@ from quorumquake.checkers.bank import books, reconciliation
 from quorumquake.checkers.kinds import BANK_TOTALS
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 from tests.checkers.bank.lagging_bank import lagging_bank, moved, request
 from tests.checkers.collections import writing
 from tests.checkers.collections.writing import Writer, calls, interleaved, only

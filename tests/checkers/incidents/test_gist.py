@@ -48,5 +48,10 @@ def test_the_gist_is_the_first_clause_with_a_time(explanation, wanted, rest):
 @pytest.mark.parametrize("explanation", ["", ".", "x" * 10_000, "a b " * 10_000, "\x1b[2J\rValid"])
 def test_any_explanation_gives_one_short_line(explanation):
     text = gist(Anomaly("a", [], explanation))
-    assert 0 < len(text) <= 200
+    assert 0 < len(text) <= 600
     assert text.isprintable()
+
+
+def test_a_long_clause_stays_whole():
+    clause = f"the reads of {', '.join(f'account {number}' for number in range(20))} were stale"
+    assert gist(Anomaly("a", [], f"a: {clause}. So.")) == clause

@@ -10,7 +10,7 @@ from quorumquake.checkers.incidents import diagnosis
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 from quorumquake.reports.run.results_json import results_json
 
 SECOND = 10**9

@@ -11,7 +11,7 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.source import Source
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 from tests.checkers.txn.txn_sim import guesses
 from tests.support.properties import examples
 

@@ -4,10 +4,10 @@ import json
 
 from quorumquake.cluster.api.errors import Unavailable
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import Feature
+from quorumquake.reports.document.model import Paragraph, folded
 
 FILE = "embargo.json"
 
@@ -48,11 +48,11 @@ class Embargo(Feature):
         return [*checkers, NoTransfers()] if case.has_load else checkers
 
 
-def sections(results, folder):
+def sections(results, folder, seen):
     if not (folder.path / FILE).exists():
         return []
-    values = {"refused": json.loads((folder.path / FILE).read_text()), "who": "<process 0>"}
-    return [Section("embargo", "Embargo", "who was banned", "<p>{{ who }}: {{ refused }} refusals</p>", values)]
+    refused = json.loads((folder.path / FILE).read_text())
+    return [folded("embargo", "Embargo", "who was banned", [Paragraph(f"<process 0>: {refused} refusals")])]
 
 
 class NoTransfers:

@@ -25,10 +25,10 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run, write_report
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.known import draft_entry
+from tests.reports import made
 
 LINK = "https://github.com/tikv/tikv/issues/12345"
 
@@ -83,7 +83,7 @@ def test_reports_name_what_is_known_and_keep_the_anomaly(folder):
     assert stored == results
     assert "out of bounds" in stored.known[0].anomalies[0].explanation
     assert [each.count for each in stored.known] == [1, 0, 0]
-    text = " ".join(run_text(results, overview(history)).split())
+    text = " ".join(made.details(results, overview(history)).split())
     assert all(fact in text for fact in ("tikv#12345", "server-crash", "2099-12-31"))
     page = write_report(folder, history).read_text()
     assert f'<a href="{LINK}">tikv#12345</a>' in page

@@ -23,10 +23,10 @@ from quorumquake.harness.records.library import NOTED_MISTAKES, Mistake
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, judge
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import headline
 from tests.harness.epochs.runs import Run
+from tests.reports import made
 from tests.workloads import saboteurs
 from tests.workloads.test_saboteurs import OPTIONS, SHORT, SIMULATED
 
@@ -90,7 +90,7 @@ def judged(spec, history, library=LIBRARY, client_anomalies="unknown", **named):
 
 
 def text_of(results, history):
-    return " ".join(run_text(results, overview(history)).split())
+    return " ".join(made.details(results, overview(history)).split())
 
 
 @pytest.fixture(scope="module")

@@ -25,13 +25,13 @@ from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import judge, judge_run, terms_of, write_report
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import first_finding
 from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.run.test_disk_exits import DEFECT, MANIFEST, ended, failing, panic
 from tests.compat.conftest import call
+from tests.reports import made
 from tests.support.suites import runs_junit
 
 pytestmark = pytest.mark.usefixtures("nonsense")
@@ -188,7 +188,7 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
     label = results.anomalies()[0].recognised
     assert json.loads(results_json(results))["anomalies"][0]["recognised"]["relation"] == "matches"
     for text, link in (
-        (run_text(results, overview(history)), label.link),
+        (made.details(results, overview(history)), label.link),
         (write_report(folder, history).read_text(), f'href="{label.link}"'),
         (first_finding(results), label.link),
     ):

@@ -18,7 +18,9 @@ from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.words.reach import missed_line, reach_lines
+from quorumquake.reports.document.model import Document, Level
+from quorumquake.reports.document.screen import plain_text
+from quorumquake.reports.words.reach import missed_line, reach_section
 from tests.compat.conftest import call
 from tests.harness.features.alone import alone, during_run
 
@@ -39,11 +41,10 @@ def test_only_a_valid_verdict_names_what_was_not_seen_and_what_was_not_measured(
 
 def test_the_table_fits_a_terminal_and_says_how_far_to_trust_it():
     reach = Reach({**dict.fromkeys(ROWS, 9_999), "merges": None}, "no such series", ["kv2"], shared=True)
-    lines = reach_lines(Results(reach=reach))
-    assert max(map(len, lines[:3])) <= 80 - len("reached:    ")
-    assert re.match("merges +- ", lines[2])
-    assert [("series" in each, "kv2" in each, "other users" in each).index(True) for each in lines[3:]] == [0, 1, 2]
-    assert reach_lines(Results(reach=NOTHING)) == ["not measured: no store answered"]
+    text = plain_text(Document("", ExitCode.VALID, [reach_section(reach)]), Level.DETAILS)
+    assert max(map(len, text.splitlines())) <= 80
+    assert re.search("merges +not measured", text)
+    assert all(words in " ".join(text.split()) for words in ("no such series", "kv2", "other users"))
 
 
 def watch(folder: RunFolder, read, verified=None) -> list[str]:
@@ -125,7 +126,7 @@ def test_a_simulated_run_counts_what_its_faults_did_and_a_check_says_the_same(tm
     assert all(counts[row] for row in ("elections", "flushes", "snapshots-with-data", "locks-resolved"))
     line = missed_line(read_results(folder))
     assert "long values" in line
-    assert all(line in text for text in (done.out, call("check", folder.path, "--details").out))
+    assert all(line in " ".join(text.split()) for text in (done.out, call("check", folder.path, "--details").out))
     assert line in folder.report.read_text()
     folder.reach.write_text("[]")
     assert "reach.json" in call("check", folder.path).err

@@ -22,7 +22,6 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import check_of, judge_run, write_report
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.statistics.overview import overview
 from tests.reports import made
 
@@ -70,7 +69,7 @@ def test_a_crash_is_a_failure_and_any_other_exit_leaves_the_verdict_open(folder,
     assert results.valid == valid
     assert results.exit_code == {True: 0, False: 1, "unknown": 3}[valid]
     folder.write_json(folder.results, results)
-    text = " ".join(run_text(results, overview(history)).split())
+    text = " ".join(made.details(results, overview(history)).split())
     page = write_report(folder, history).read_text()
     for each in exits:
         assert each.describe() in text
@@ -87,7 +86,7 @@ def test_equal_crashes_are_shown_once_and_the_results_keep_each(folder):
     )
     results, history = judge_run(folder)
     folder.write_json(folder.results, results)
-    text = " ".join(run_text(results, overview(history)).split())
+    text = " ".join(made.details(results, overview(history)).split())
     assert "31 times" in text
     assert "31 times" in write_report(folder, history).read_text()
     assert "at 7.0 s" not in text
@@ -163,7 +162,7 @@ def test_a_run_whose_servers_could_not_be_watched_is_unknown(tmp_path):
     done = run(plan)
     assert (done.code, done.results.valid, done.failure) == (ExitCode.UNKNOWN, "unknown", "")
     assert [verdict.checker for verdict in done.results.verdicts if verdict.valid != True] == ["servers"]  # noqa: E712
-    text = " ".join(run_text(done.results, overview(done.history)).split())
+    text = " ".join(made.details(done.results, overview(done.history)).split())
     [gap] = read_exits(done.folder.exits)
     assert 0 < gap.time <= plan.cluster.looked_at
     assert "internal error: KeyError: 'id'" in text

@@ -37,8 +37,10 @@ from quorumquake.reports.drill.section import drill_sections
 from quorumquake.reports.drill.views import drill_document
 from quorumquake.reports.figures import plots
 from quorumquake.reports.run.html import render_report
+from quorumquake.reports.statistics.overview import overview
 from tests.harness.drill.cases import repeat
 from tests.reports.drill.made import drill_screen, every_state, failover, render_drill, result, row, table
+from tests.reports.made import NO_FOLDER
 from tests.support.properties import examples
 
 HOSTILE = '"><img src=x onerror=alert(1)>\x1b[2J\n'
@@ -179,11 +181,10 @@ def test_a_simulation_says_so(view):
 def test_the_report_of_a_run_has_the_table_only_if_it_was_a_drill():
     details = {"table": msgspec.to_builtins(every_state())}
     results = Results(verdicts=[Verdict(DRILL_CHECKER, True, details=details)])
-    page = render_report(
-        results, History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), sections=drill_sections(results)
-    )
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder())
+    page = render_report(results, history, folder=NO_FOLDER)
     assert all(words in page for words in ("3 (1,234)", "&gt; 61 s", "the cluster has no zones"))
-    assert drill_sections(Results()) == []
+    assert drill_sections(Results(), NO_FOLDER, overview(history)) == []
 
 
 def test_a_comparison_shows_both_sides_and_the_judgement():

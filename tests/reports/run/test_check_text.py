@@ -10,7 +10,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.records.results import Reading, Results
 from quorumquake.reports.campaigns.trial import RunOutcome
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 from quorumquake.reports.words.verdicts import headline
 from tests.support.suites import runs_details, runs_junit
 
@@ -79,8 +79,8 @@ def test_all_anomalies_name_their_operations():
     ]
     verdict = Verdict("it", valid=False, anomalies=found, counts={"lost": 1234, "unexpected": 1})
     lines = file_text("a.edn", Results(kind="set", valid=False, exit_code=1, verdicts=[verdict])).splitlines()
-    assert "  1,234 lost: 10 11; 20 21; 30 31; 40 41; ..." in lines
-    assert "  1 unexpected: 100 101 102 103 104 105 106 107 ..." in lines
+    assert "- 1,234 lost: 10 11; 20 21; 30 31; 40 41; and 1,230 more" in lines
+    assert "- 1 unexpected: 100 101 102 103 104 105 106 107 and 12 more" in lines
     assert "checkers:   anomaly: it" in lines
 
 
@@ -97,11 +97,11 @@ def test_the_exit_code_is_not_wrapped(length):
     results = judged("register", "double-cas", asked=[LINEARIZABLE], models={LINEARIZABLE: False})
     text = file_text("x" * length, results)
     assert "(exit code 1)\n" in text
-    assert max(map(len, text.splitlines())) <= 100
+    assert max(map(len, text.splitlines())) <= 80
 
 
-def test_lines_have_at_most_100_columns_and_whole_names():
+def test_lines_have_at_most_80_columns_and_whole_names():
     names = ["non-monotonic-read", "non-monotonic-write", "stale-final-read", "own-write-missed", "WriteCOInitRead"]
     text = file_text("a.edn", judged("register", *names, note="a long note " * 20))
-    assert max(map(len, text.splitlines())) <= 100
+    assert max(map(len, text.splitlines())) <= 80
     assert not any(line.endswith("-") for line in text.splitlines())

@@ -16,7 +16,6 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import write_report
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers import node_logs as log_windows
 from quorumquake.reports.statistics.overview import overview
@@ -84,7 +83,7 @@ def test_the_first_incident_leads_and_its_anomaly_is_the_proof() -> None:
 
 
 @pytest.mark.long
-def test_the_report_lists_as_many_anomalies_as_the_terminal_promises(bank_history: History) -> None:
+def test_the_report_lists_as_many_anomalies_as_the_terminal_promises(bank_history: History, tmp_path: Path) -> None:
     """Each line names its operations, so no two are the same."""
     lost = [made.cycle_of(bank_history, 2, start) for start in range(100, 900, 10)]
     totals = [Anomaly("wrong-total", anomaly.ops[:1], "It saw 790.") for anomaly in lost]
@@ -92,9 +91,9 @@ def test_the_report_lists_as_many_anomalies_as_the_terminal_promises(bank_histor
     lines = re.findall(r'<details class="anomaly"><summary>(.*?)</summary>', made.page(judged, bank_history))
     assert len(set(lines)) == len(lines) == 159
     assert all(re.fullmatch(r"[^:]+: T\d+( and T\d+)?", line) for line in lines)
-    promised = re.search(
-        r"the report explains (\d+) of \d+", run_text(judged, overview(bank_history), report=Path("x"))
-    )
+    RunFolder(tmp_path).report.touch()
+    text = " ".join(made.details(judged, overview(bank_history), RunFolder(tmp_path)).split())
+    promised = re.search(r"the report explains (\d+) of \d+", text)
     assert promised
     assert int(promised[1]) == len(lines) + 1
 

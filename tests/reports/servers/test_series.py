@@ -30,7 +30,7 @@ def test_an_eviction_and_a_long_overload_get_notes(tmp_path):
         return {"servers": {"kv1": Server(state, evicted=at >= 30)}, "idle": 0.02 if 10 <= at < 25 else 0.5}
 
     folder = written(RunFolder(tmp_path), 60, sample_at)
-    eviction, overload = (text for _, text in series_notes(read_series(folder)))
+    eviction, overload = (note.text for note in series_notes(read_series(folder)))
     assert "kv1 (from 30 s to 60 s)" in eviction
     assert "25% of the time, longest from 10 s to 25 s" in overload
     assert series_notes(read_series(folder, 20 * SECOND, 30 * SECOND)) == []

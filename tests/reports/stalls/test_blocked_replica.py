@@ -25,7 +25,6 @@ from quorumquake.harness.run import run as whole_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
 from quorumquake.reports.run.html import render_report
-from quorumquake.reports.run.screen import run_screen
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.statistics.overview import overview
 from tests.reports import made
@@ -138,7 +137,7 @@ def test_an_early_stop_is_no_error(tmp_path, kind, is_error):
     results = results_with(stall(), failure="it ended: why", failure_kind=kind)
     folder = RunFolder(tmp_path)
     (note,) = re.findall(r'<div class="note">(.*: why.*)</div>', render_report(results, HISTORY))
-    (line,) = re.findall(r".*: why", run_screen(results, overview(HISTORY), folder))
+    (line,) = re.findall(r".*: why", made.screen(results, overview(HISTORY), folder))
     assert ("error" in note, "error" in line) == (is_error, is_error)
 
 

@@ -26,8 +26,8 @@ from quorumquake.harness.gate.limits import GateLimit
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run import phases
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.reports.run.screen import run_screen
 from quorumquake.reports.statistics.overview import overview
+from tests.reports import made
 from tests.support import properties
 
 LIMIT_S = 20
@@ -182,7 +182,7 @@ def test_each_published_figure_is_what_happened(seed, tmp_path, monkeypatch):
     folder = RunFolder(Path(outcome.folder))
     (stats,) = (it for it in json.loads(folder.results.read_text())["verdicts"] if it["checker"] == "stats")
     assert outcome.effort.served_share == stats["details"]["served_share"] == pytest.approx(truth.served(), abs=0.005)
-    screen = run_screen(kept[0].results, overview(kept[0].history, spec.concurrency), folder)
+    screen = made.screen(kept[0].results, overview(kept[0].history, spec.concurrency), folder)
     if shown := re.search(r"served +(all|\d+)", screen):  # a full screen leaves the line out
         assert shown[1].replace("all", "100") == str(int(100 * outcome.effort.served_share))
 

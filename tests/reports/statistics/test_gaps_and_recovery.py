@@ -14,7 +14,6 @@ from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
 from quorumquake.harness.history.history import History
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.faults import outage_faults
 from tests.reports import made
@@ -132,7 +131,7 @@ def test_time_without_operations_is_no_outage() -> None:
     seen = overview(history, THREADS)
     assert [(outage.begin, outage.end) for outage in seen.outages] == [(10 * MS, 2010 * MS)]
     assert seen.served_share == pytest.approx(20 / 2020)
-    assert re.search(r"served: +0% of the time\n", run_text(made.results(), seen))
+    assert re.search(r"served: +0% of the time\n", made.details(made.results(), seen))
 
 
 def test_without_a_number_of_threads_processes_are_used() -> None:
@@ -162,7 +161,7 @@ def test_a_thread_that_never_recovers_is_reported() -> None:
     assert kill.recovery.last_ns > 2 * SECOND
     (outage,) = seen.outages
     assert outage.faults == (kill,)
-    text = run_text(made.results(), seen)
+    text = made.details(made.results(), seen)
     assert re.search(
         r"outage: no operation succeeded for 3\.7\d s, from 12\.0\d\d s on \(it began under kill of pd1 and kv2\)",
         " ".join(text.split()),
@@ -174,7 +173,7 @@ def test_open_operations_count_as_info() -> None:
     history, _ = history_of([[(0, 1, "ok")] * 3, [(0, 1, None)], []], [])
     seen = overview(history)
     assert (seen.info, seen.info_share, seen.much_info) == (1, 0.25, True)
-    assert "1 info (25%)" in run_text(made.results(), seen)
+    assert "1 info (25%)" in made.details(made.results(), seen)
 
 
 def test_a_failed_fault_causes_no_outage() -> None:
@@ -225,6 +224,6 @@ def test_healing_ends_each_fault() -> None:
 
 def test_a_client_that_never_recovers_is_not_said_to() -> None:
     history, _ = history_of([[(0, 1, "ok"), (6000, 1, "ok")], [(3000, 1, "fail")], []], [(100, 100, True)])
-    text = " ".join(run_text(made.results(), overview(history)).split())
+    text = " ".join(made.details(made.results(), overview(history)).split())
     assert "every client" not in text
     assert "but after one, 1 client never did" in text

@@ -10,11 +10,11 @@ from quorumquake.harness.core.verdict import Incident, NamedStores
 from quorumquake.harness.history.mvcc_records import LockRecord
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import MetLock
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import first_finding
+from tests.reports import made
 from tests.reports.finding import COMMIT_TS, KEY, READ_TS, START_TS, Finding, request
 from tests.reports.story.test_story import ASYNC, COMMIT, DUE, ELECTED, OLD, RESIGNED, TWO_PHASE, check, replica, save
 
@@ -142,7 +142,7 @@ def pages(finding, incidents):
     results, history = msgspec.structs.replace(finding.results(), incidents=incidents), finding.history()
     story = build_story(finding.folder, results, history)
     assert first_finding(results).startswith(story.title.partition(":")[0])
-    terminal = " ".join(run_text(results, overview(history), story=story).split())
+    terminal = " ".join(made.details(results, overview(history), story=story).split())
     report = render_report(results, history, folder=finding.folder).partition("<details")[0]
     return terminal.partition("The proof:")[0], report
 

@@ -10,9 +10,9 @@ from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import MetLock
 from quorumquake.reports.run import story as build
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.statistics.overview import overview
+from tests.reports import made
 from tests.reports.finding import COMMIT_TS, KEY, OLD_TS, READ_TS, REGION, START_TS, Finding, request
 from tests.support.broken_rules import broken, rules_with
 
@@ -203,7 +203,7 @@ def test_report_and_terminal_lead_with_the_faults_that_touched_it(finding):
     assert [fault.kind for fault in story.touching] == ["requests", "merge"]
     results, history = finding.results(), finding.history()
     first_screen, _, folded = render_report(results, history, folder=finding.folder).partition("<details")
-    for text in (first_screen, " ".join(run_text(results, overview(history), story=story).split())):
+    for text in (first_screen, " ".join(made.details(results, overview(history), story=story).split())):
         assert "Stale read: account 0" in text
         assert "Prewrite of account 0: timed out, and delivered 150 ms late" in text
         assert "kv9" not in text

@@ -75,7 +75,7 @@ def in_terminal(program: str = PROGRAM, columns: int = 120, **environment: str) 
 VERDICT = """
 import sys
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.file_document import file_text
 if "pipe" not in sys.argv:
     sys.stdout = sys.stderr
 print(file_text("history.edn", Results(valid=False, exit_code=1, warnings=["so many words " * 40])))
@@ -83,12 +83,12 @@ print(file_text("history.edn", Results(valid=False, exit_code=1, warnings=["so m
 
 
 @pytest.mark.long
-def test_the_verdict_is_as_wide_as_the_terminal_and_in_colour() -> None:
-    for columns in (60, 80, 140):
+def test_the_verdict_fits_into_80_columns_and_is_in_colour() -> None:
+    for columns in (80, 140):
         seen, _ = in_terminal(VERDICT, columns)
         assert "\x1b[1;31mhistory.edn" in seen
         lines = re.sub(r"\x1b\[[\d;]*m", "", seen).splitlines()
-        assert columns - 6 <= max(map(len, lines)) <= columns
+        assert 74 <= max(map(len, lines)) <= 80
     seen, _ = in_terminal(VERDICT, NO_COLOR="1")
     assert not re.search(r"\x1b\[[\d;]*(?:3|4|9|10)\d[;m]", seen)
 

@@ -24,10 +24,10 @@ from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
 from quorumquake.reports.run.html import render_report
-from quorumquake.reports.run.screen import run_screen
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.terminal.console import say_notes
 from quorumquake.reports.terminal.first_screen import fit
+from tests.reports import made
 from tests.support.forked import quorumquake
 from tests.support.searches import fuzz_text, rounds_page, rounds_text
 from tests.support.suites import runs_screen
@@ -80,7 +80,7 @@ def test_any_valid_run_fits(assumed, warnings, links, names, untested):
         left_out=names,
         reach=Reach(dict.fromkeys(ROWS[:4], 0) | {ROWS[4]: 5}),
     )
-    text = run_screen(results, SEEN, FOLDER, untested=untested)
+    text = made.screen(results, SEEN, FOLDER, untested=untested)
     shown = entries(text)
     assert (len(shown.get("warning", ())), len(shown.get("known", ()))) == (len(warnings), len(links))
     assert_fits(text, len(warnings) + len(links) + len(shown.get("assumed", ())) - 1)  # `replay` adds a line
@@ -103,7 +103,7 @@ def test_any_valid_run_fits(assumed, warnings, links, names, untested):
     ],
 )
 def test_whatever_qualifies_a_valid_verdict_is_on_the_screen(fields, words):
-    assert words in " ".join(run_screen(Results(valid=True, **fields), SEEN, FOLDER).split())
+    assert words in " ".join(made.screen(Results(valid=True, **fields), SEEN, FOLDER).split())
 
 
 def test_the_report_has_the_warning_on_an_expired_entry():
@@ -115,7 +115,7 @@ def test_the_report_has_the_warning_on_an_expired_entry():
 @pytest.mark.parametrize(("doubt", "advice"), [(Doubt.FAULT_MISSED, "--nemesis"), ("of-a-later-release", "Repeat")])
 def test_an_unknown_run_says_why_and_what_to_do(doubt, advice):
     note = "the reason in words"
-    text = run_screen(Results(verdicts=[Verdict("coverage", "unknown", note=note, doubts=[doubt])]), SEEN, FOLDER)
+    text = made.screen(Results(verdicts=[Verdict("coverage", "unknown", note=note, doubts=[doubt])]), SEEN, FOLDER)
     assert entries(text)["why"] == [note]
     assert advice in entries(text)["next"][0]
     assert_fits(text, 1)

@@ -5,7 +5,6 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
@@ -16,6 +15,8 @@ from quorumquake.harness.records.drill.entries import DRILL, Ended, Started
 from quorumquake.harness.records.leaders import LeaderChange
 from quorumquake.harness.records.series import SERIES, Sample, Server
 from quorumquake.harness.records.traces import trace_id
+from quorumquake.reports.document.model import Row, Table, folded
+from quorumquake.reports.run import html
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.timeline import payload
@@ -328,10 +329,10 @@ def test_a_final_burst_does_not_flatten_the_overview(browser, tmp_path):
         assert page.evaluate(colours) > 1  # bars and their gaps, and not the background alone
 
 
-def test_a_link_unfolds_its_part_and_short_columns_keep_their_width(browser, tmp_path):
-    template = '{{ parts.table(["step", "who", "answer"], [("!100", "reader", "word " * 700)]) }}'
-    sections = [Section("release-bugs", "Bugs", "has 1", template, {}, "after anomalies")]
-    (tmp_path / "report.html").write_text(render_report(made.results(), forty_operations(), sections=sections), "utf-8")
+def test_a_link_unfolds_its_part_and_short_columns_keep_their_width(browser, tmp_path, monkeypatch):
+    table = Table(["step", "who", "answer"], [Row(["!100", "reader", "word " * 700])])
+    monkeypatch.setattr(html, "added_sections", lambda *_: [folded("release-bugs", "Bugs", "has 1", [table])])
+    (tmp_path / "report.html").write_text(made.page(made.results(), forty_operations()), "utf-8")
     with visit(browser, tmp_path / "report.html") as page:
         settle(page)
         page.click("text=See the list.")

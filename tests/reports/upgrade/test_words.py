@@ -17,10 +17,9 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.upgrade.feature import Upgraded
 from quorumquake.reports.compare.upgrade_costs import costs_of
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import overview
-from quorumquake.reports.upgrade.words import anomaly_words, upgrade_lines, upgrade_section
+from quorumquake.reports.upgrade.words import anomaly_words
 from tests.reports import made
 
 STEPS = {"pd1": (8, 11), "kv1": (15, 20), "kv2": (26, 30)}  # the first takes over at once, the second one blocks all
@@ -121,7 +120,7 @@ def test_an_anomaly_is_placed_between_the_steps(begin: int, end: int, words: str
     history = upgraded_bank()
     anomaly = Anomaly("wrong-total", [0], "The total is wrong.", start_ns=begin * SECOND, end_ns=end * SECOND)
     results = judged(history, anomaly)
-    assert words in plain(run_text(results, overview(history)))
+    assert words in plain(made.details(results, overview(history)))
     assert words in plain(made.page(results, history))
     (found,) = json.loads(results_json(results))["anomalies"]
     assert (found["after_step"], found["before_step"]) == (after, before)
@@ -140,19 +139,13 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
     history = upgraded_bank()
     results = judged(history)
-    text, page = run_text(results, overview(history)), made.page(results, history)
+    text, page = made.details(results, overview(history)), made.page(results, history)
     assert "1 verified fault (1 partition)" in text
     assert "upgrade:    3 nodes from v8.5.3 to v8.5.4 in 22 s" in text
-    assert re.search(r" kv1 +15 s +5 s +\S+ ms +\S+ ms +2 s +- +verified\n", text)
-    table = text.partition("upgrade:")[2].splitlines()[1:6]
-    assert max(map(len, table)) <= 80
-    starts = [cell.start() for cell in re.finditer(r"(?<=  )\S", table[2])]
-    heads = [" ".join(filter(None, (line[at:].partition(" ")[0] for line in table[:2]))) for at in starts]
-    assert (
-        ", ".join(heads) == "node, began at, took, latency during, latency before, longest outage, leaders left, result"
-    )
+    assert re.search(r"\nkv1 +15 s +5 s +\S+ ms \(\S+ ms\) +2 s +verified\n", text)
+    assert max(map(len, text.splitlines())) <= 80
     assert "3 nodes from v8.5.3 to v8.5.4 in 22 s." in page
-    assert page.count("&#10003; verified") == 4
+    assert len(re.findall(r"(&#10003; |✓&nbsp;)verified", page)) == 4
     (verdict,) = (
         verdict for verdict in json.loads(results_json(results))["verdicts"] if verdict["checker"] == "upgrade"
     )
@@ -164,23 +157,22 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
 def test_a_failed_step_says_why():
     history = upgraded_bank("the new server does not serve: it gives up <b>")
     results = judged(history)
-    text = run_text(results, overview(history))
-    assert re.search(r" kv2 +26 s .*failed\n", text)
+    text = made.details(results, overview(history))
+    assert re.search(r"kv2 +26 s .*failed\n", text)
     assert "kv2: the new server does not serve" in text
     assert "does not serve: it gives up &lt;b&gt;" in made.page(results, history)
 
 
 def test_a_store_that_still_led_regions_is_shown_and_its_outage_is_not_charged_to_the_release():
     history = upgraded_bank(leaders_before=7, leaders_left=6, leaders_back=2, unready="some regions lack replicas")
-    text = "\n".join(upgrade_lines(judged(history)))
-    assert re.search(r"kv1 .* 6 +forced\n", text)
+    text = made.details(judged(history), overview(history))
+    assert re.search(r"kv1 .* 7 / 6 / 2 +forced\n", text)
     assert "kv1: it still led 6 regions when it was stopped" in text
-    assert "kv1: the step ended before the cluster was whole: some regions lack replicas" in text
-    assert upgrade_section(judged(history))["rows"][1][0][-1] == "7 / 6 / 2"
+    assert "kv1: the step ended before the cluster was whole: some regions lack replicas" in plain(text)
     forced, orderly = upgrade_steps(history)[1], upgrade_steps(upgraded_bank(leaders_left=0))[1]
     assert [costs_of(steps)[0].cells[-1] for steps in ([forced], [orderly])] == ["all forced", "2 s"]
 
 
 def test_results_without_the_steps_are_shown_without_them():
     results = made.results()
-    assert "upgrade:" not in run_text(results, overview(upgraded_bank()))
+    assert "upgrade:" not in made.details(results, overview(upgraded_bank()))

@@ -7,7 +7,6 @@ import pytest
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE, OF_REGISTERS, SERIALIZABLE, TRANSACTIONAL, stronger
 from quorumquake.harness.history.history import History
-from quorumquake.reports.run.details import run_text
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.model_table import as_text, boundary_words, sql_levels, transaction_rows
 from tests.reports import made
@@ -104,7 +103,7 @@ def test_models_that_cannot_be_compared_do_not_read_like_a_contradiction():
 
 def test_a_model_that_was_not_promised_is_not_called_broken(history):
     results = made.results(valid=True, models=broken_from(SERIALIZABLE), claim=SI, asked=[SI], workload="append")
-    text = run_text(results, overview(history))
+    text = made.details(results, overview(history))
     assert "beyond:     serializable was not promised, and does not hold" in text
     assert "broken" not in text
     assert {cell.state for cell in transaction_rows(results.models, [SI])[0][1]} == {"not promised"}

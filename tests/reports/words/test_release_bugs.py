@@ -11,8 +11,8 @@ from quorumquake.harness.core.known import UNRELEASED
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, bug_list
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
-from quorumquake.reports.terminal.first_screen import COLUMNS
-from quorumquake.reports.terminal.text_page import MARGIN
+from quorumquake.reports.document.screen import MARGIN
+from quorumquake.reports.document.wrapping import COLUMNS, wrap
 from quorumquake.reports.words.release_bugs import bugs_line, builds_of, named_bugs_line
 from tests.compat.conftest import call
 from tests.support.suites import annotate_github, runs_details, runs_screen
@@ -46,9 +46,9 @@ def test_the_report_names_the_bug_of_ingests_on_its_releases_and_stays_valid(tmp
 
 @pytest.mark.long
 @pytest.mark.parametrize("options", [(), ("--details",)])
-def test_a_valid_run_counts_the_bugs_in_one_line(tmp_path, options):
+def test_a_valid_run_counts_the_bugs_on_its_screen(tmp_path, options):
     done = call("check", recorded(tmp_path, "v8.5.4").path, *options)
-    (line,) = (line for line in done.out.splitlines() if line.startswith("known bugs:"))
+    line = " ".join(done.out.partition("known bugs:")[2].partition("\n\n")[0].split())
     assert done.code == ExitCode.VALID
     assert all(words in line for words in ("has ", " serious", " open", "v8.5.8"))
 
@@ -56,7 +56,7 @@ def test_a_valid_run_counts_the_bugs_in_one_line(tmp_path, options):
 @pytest.mark.parametrize("version", [*bug_list().commits["TiKV"], "v8.5.99", "v12.0.0", "nightly", ""])
 def test_the_line_fits_and_never_says_that_there_are_no_bugs(version):
     line = bugs_line([Build("TiKV", version), Build("PD", version)])
-    assert len(line) <= COLUMNS - MARGIN
+    assert len(wrap(line, COLUMNS - MARGIN)) <= 2
     assert "may have" in line
     assert not {"0", "no", "none"} & set(line.split())
 
@@ -96,7 +96,7 @@ def test_after_an_upgrade_the_new_release_counts(tmp_path):
 def test_a_binary_is_no_release(tmp_path):
     images = {"pd": "pingcap/pd:local-3f9a", "kv": "pingcap/tikv:local-3f9a"}
     hashes = {"tikv": ["4855bdccc64e7a85"], "pd": ["ab1848b127"]}
-    assert bugs_line(builds_of(recorded(tmp_path, "v8.5.4", images=images, git_hashes=hashes))).startswith("may have")
+    assert " has " not in bugs_line(builds_of(recorded(tmp_path, "v8.5.4", images=images, git_hashes=hashes)))
 
 
 @pytest.mark.parametrize("changes", [{"kind": "simulated"}, {"pd_version": None}, {"images": 7}])

@@ -11,7 +11,8 @@ from quorumquake.harness.core.text import period
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan, Verdict
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.history import History
-from quorumquake.reports.run.details import file_text, run_text
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.reports.run.file_document import file_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import Overview, overview
 from tests.reports import made
@@ -28,12 +29,12 @@ def seen(short_history: History) -> Overview:
 
 
 def test_a_valid_run_says_what_was_done(seen: Overview) -> None:
-    text = run_text(made.results(), seen, report=Path("runs/x/report.html"), run=Path("runs/x"))
+    text = made.details(made.results(), seen)
     first, second = text.splitlines()[:2]
     assert first == "Valid: no anomaly found (exit code 0)"
     assert second == f"Every check passed. {seen.ok:,} of {seen.operations:,} operations succeeded."
     assert text.count("verified fault") == 1
-    assert "report:     runs/x/report.html\n" in text
+    assert "report:     quorumquake report runs/x\n" in text
     assert text.endswith("replay:     quorumquake replay runs/x\n")
 
 
@@ -48,20 +49,20 @@ def test_a_valid_run_says_what_was_done(seen: Overview) -> None:
 )
 def test_the_verdict_names_the_tested_cluster(seen: Overview, cluster: str, where: str) -> None:
     for valid in (True, False, "unknown"):
-        first = run_text(made.results(valid, cluster=cluster), seen).splitlines()[0]
+        first = made.details(made.results(valid, cluster=cluster), seen).splitlines()[0]
         assert where in first
 
 
 def test_an_anomaly_is_named_with_each_edge_once(short_history: History, seen: Overview) -> None:
     anomaly = made.cycle_of(short_history, 3, 40)
     other = Anomaly("wrong-total", anomaly.ops[:1], "It saw 790.")
-    text = run_text(made.results(False, verdicts=made.verdicts(anomaly, other)), seen, report=Path("report.html"))
+    text = made.details(made.results(False, verdicts=made.verdicts(anomaly, other)), seen)
     flat = " ".join(text.split())
     assert re.match(r"Anomaly found: stale read \(G-single-realtime\)\. .*\(exit code 1\)", flat)
     assert all(flat.count(edge.why) == 1 for edge in anomaly.cycle)
     assert "would have to come before itself" in flat
     assert f"1 wrong-total: {anomaly.ops[0]}" in flat
-    assert max(map(len, text.splitlines())) <= 100
+    assert max(map(len, text.splitlines())) <= 80
 
 
 @pytest.mark.long
@@ -76,13 +77,13 @@ def test_the_verdict_names_the_faults_in_force(short_history: History, seen: Ove
         (found,) = json.loads(results_json(judged))["anomalies"]
         assert [fault["kind"] for fault in found["faults"]] == kinds
         sentence = f"Faults in force at that time ({period(found['start_ns'], found['end_ns'])}): {words}"
-        assert sentence in " ".join(run_text(judged, seen).split())
+        assert sentence in " ".join(made.details(judged, seen).split())
         assert sentence in made.page(judged, short_history).partition('id="proof"')[2].partition("</section>")[0]
 
 
 def test_an_unknown_verdict_gives_the_reason(seen: Overview) -> None:
     missed = [Verdict("coverage", "unknown", note="No kill was verified."), Verdict("cycles", "unknown")]
-    text = run_text(made.results("unknown", verdicts=missed, cluster="sim"), seen)
+    text = made.details(made.results("unknown", verdicts=missed, cluster="sim"), seen)
     assert text.startswith("Unknown: the run on a simulated cluster proves nothing (exit code 3)\n")
     assert "No kill was verified; the checker cycles reached no verdict." in " ".join(text.split())
 
@@ -106,7 +107,7 @@ NOTE = "1 acknowledged commit is there in part or not at all"
 def test_half_commits_are_attributed_to_the_client(seen: Overview, valid, headline: str, reason: str) -> None:
     client = Verdict("client-anomaly", valid, [HALF], {"half-commit": 1}, note=NOTE)
     verdicts = [Verdict("strict-serializability", valid=True), client]
-    text = run_text(made.results(valid, verdicts=verdicts), seen)
+    text = made.details(made.results(valid, verdicts=verdicts), seen)
     assert text.startswith(f"{headline} (exit code ")
     assert reason in " ".join(text.split())
     assert "T17 was acknowledged" in text
@@ -115,7 +116,7 @@ def test_half_commits_are_attributed_to_the_client(seen: Overview, valid, headli
 def test_an_anomaly_that_the_client_may_have_caused_is_unknown(short_history: History, seen: Overview) -> None:
     anomaly = made.cycle_of(short_history, 3, 40)
     client = Verdict("client-anomaly", valid=True, note="origin undecided: of 9 acknowledged commits 9 were read back")
-    text = run_text(made.results(False, verdicts=[*made.verdicts(anomaly), client]), seen)
+    text = made.details(made.results(False, verdicts=[*made.verdicts(anomaly), client]), seen)
     assert text.startswith("Anomaly found: stale read")
     assert "Origin undecided: of 9 acknowledged commits 9 were read back." in " ".join(text.split())
 
@@ -125,7 +126,7 @@ def test_half_commits_do_not_hide_a_run_that_did_too_little(seen: Overview) -> N
         Verdict("client-anomaly", "unknown", [HALF], {"half-commit": 1}, note=NOTE),
         Verdict("coverage", "unknown", note="no verified fault of kill"),
     ]
-    text = run_text(made.results("unknown", verdicts=verdicts), seen)
+    text = made.details(made.results("unknown", verdicts=verdicts), seen)
     assert text.startswith("Unknown: the run proves nothing (exit code ")
     assert f"{NOTE}; no verified fault of kill." in " ".join(text.split())
 
@@ -140,7 +141,7 @@ def test_hostile_text_cannot_drive_the_terminal_or_forge_a_line(short_history: H
     judged = made.results(False, verdicts=[verdict], warnings=[evil], cluster=f"docker:{evil}")
     faults = [msgspec.structs.replace(fault, kind=evil, targets=[evil]) for fault in seen.faults]
     hostile = msgspec.structs.replace(seen, faults=faults)
-    text = run_text(judged, hostile, report=Path(evil), run=Path(evil))
+    text = made.details(judged, hostile, RunFolder(Path(evil[:200])))
     assert not set(text) & set("\x1b\x07\r\u202e\x9b")
     assert not re.search(r"^\s*Valid", text, re.MULTILINE)
     assert len(text) < 60_000
@@ -174,7 +175,7 @@ def test_no_name_can_forge_a_line_or_control_the_terminal(short_history: History
     for fault in seen.faults:
         fault.kind = HOSTILE
     results = made.results("unknown", warnings=[HOSTILE], workload=HOSTILE, cluster=f"docker:{HOSTILE}")
-    for text in (run_text(results, seen), file_text(HOSTILE, results)):
+    for text in (made.details(results, seen), file_text(HOSTILE, results)):
         assert not any(line.startswith("Valid") for line in text.splitlines())
         assert all(character.isprintable() or character == "\n" for character in text)
     line = results_json(results, HOSTILE)
