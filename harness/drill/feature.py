@@ -5,6 +5,8 @@ import contextlib
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any, Final, cast
 
+from msgspec.structs import replace
+
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
@@ -15,7 +17,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
 from quorumquake.harness.core.interfaces import Checker, Context, Generator, Workload
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
-from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
 from quorumquake.harness.drill.disaster.link import DisasterFaults
 from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
@@ -25,10 +27,11 @@ from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Stage, WatchesCluster
-from quorumquake.harness.feature.services import ChoosesWatchedKeys, TimesLoad, TunesElections
+from quorumquake.harness.feature.services import AmendsSnapshots, ChoosesWatchedKeys, TimesLoad, TunesElections
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
 from quorumquake.harness.records.drill.entries import DRILL, Entry
+from quorumquake.harness.records.live import Snapshot
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.takeovers import TAKEOVERS
 from quorumquake.nemesis.registry import ALL
@@ -41,7 +44,7 @@ lazy from quorumquake.harness.drill.disaster.course import Course
 _HELD_NS: Final = 50 * MILLISECOND  # between two checks whether paused payments may go on
 
 
-class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
+class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
     """Replaces the faults of the main phase by the rows of a drill. That phase ends with the last row."""
 
     stage = Stage.MAIN_PHASE
@@ -103,6 +106,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
         self._workload = cast("Payments", run.workload)
         self._keys = list(self._workload.account_keys())
         self._player = Player(run)
+        self._row_title = "the baseline"
         self._service = ServiceLevel()
         self._pace = Pace(self._workload, run.rate, is_free=RowOptions.of(self.spec).may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
@@ -147,9 +151,20 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys):
         try:
             with watch.listening(self._record):
                 async with watch.closely(), asyncio.TaskGroup() as group:
-                    self._rows = group.create_task(rows.carry_out(self._plan, deadline))
+                    self._rows = group.create_task(rows.carry_out(self._plan, deadline, self._begin_row))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+
+    def _begin_row(self, title: str) -> None:
+        self._row_title = f"row {title}"
+
+    def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
+        lengths = self._player.lengths
+        faults = [
+            replace(fault, until=fault.start + lengths[fault.id] / SECOND) if lengths.get(fault.id) else fault
+            for fault in snapshot.faults
+        ]
+        return replace(snapshot, stage=self._row_title, expected_end=self._plan.expected_ns / SECOND, faults=faults)
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "paced load":

@@ -54,10 +54,12 @@ class Player:
 
     Attributes:
         next_id: the id of the next fault.
+        lengths: the planned length of each step so far, by its id.
     """
 
     def __init__(self, run: Run) -> None:
         self.next_id = 1
+        self.lengths: dict[int, int] = {}
         self._run = run
         self._executor: Executor | None = None
 
@@ -78,6 +80,7 @@ class Player:
     async def _play(self, steps: Sequence[PlannedFault]) -> Played:
         nemesis = self._run.nemesis
         assert nemesis is not None
+        self.lengths |= {step.id: step.duration for step in steps}
         changed = asyncio.Queue[Outcome]()
         self._executor = executor = nemesis.executor_of(Schedule(tuple(steps)), Measured, changed.put_nowait)
         reported: list[Outcome] = []

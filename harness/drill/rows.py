@@ -67,8 +67,8 @@ class Rows:
         self._topology = Topology.of(run.cluster.nodes, (), ())
         self._hosts = facilities_of(run.cluster).hosts
 
-    async def carry_out(self, plan: DrillPlan, of_clients: Mapping[str, str]) -> None:
-        """Carry out all rows, or skip them. ``of_clients`` has the settings of the clients, for the record."""
+    async def carry_out(self, plan: DrillPlan, of_clients: Mapping[str, str], on_row: Callable[[str], None]) -> None:
+        """Carry out all rows, or skip them. ``on_row`` gets the title of each, and the record gets ``of_clients``."""
         self._timers, settings = await self._lookout.timers()
         titles = {row.name: row.title for row in plan.rows}
         digests = {row.name: row.digest for row in plan.rows if row.digest}
@@ -79,6 +79,7 @@ class Rows:
         last = [row for row in plan.rows if not row.why_not][-1]
         for number, row in enumerate(plan.rows, start=1):
             title = f"{number} of {len(plan.rows)}: {lower_first(row.title)}"
+            on_row(title)
             why_not = row.why_not or why_spoilt
             if not why_not:
                 try:

@@ -52,7 +52,7 @@ class Fault(msgspec.Struct, frozen=True):
         nodes: its targets, which may include ``clients``.
         links: each from one node to another, if it is a fault of the network.
         end: when it was undone; for an instant fault, when it was done.
-        until: its planned end; None if it lasts until it is healed.
+        until: its planned end; None if it has none, like a lab's fault that lasts until it is healed.
     """
 
     id: int
@@ -145,6 +145,8 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
         run: its folder and the one above it, such as ``payments/20270107T101500Z-seed7``.
         speed: the seconds of the history in one real second; None if the simulation runs as fast as it can.
         limit: when the run ends at the latest.
+        stage: the part of a drill that is under way, such as ``row 3 of 7: a store dies``.
+        expected_end: an estimate, for a run without a ``limit``.
         rate_of: what ``rate`` counts. Payments come with half as many reads, which ``load`` counts too.
         pd: the addresses at which an application reaches PD; empty on the simulation.
         checked_until: the streaming checker has judged the history up to this time; None if the workload has none.
@@ -163,6 +165,8 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     run: str = ""
     speed: float | None = 1.0
     limit: float | None = None
+    stage: str = ""
+    expected_end: float | None = None
     rate: float | None = None
     rate_of: str = "operations"
     pd: list[str] = []

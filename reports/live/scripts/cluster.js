@@ -85,8 +85,9 @@ function statesOf(node, now) {
 
 /** @param {Live.Fault} fault @param {number} now @param {boolean} takesOrders */
 function faultRow({ id, title, state, start, until }, now, takesOrders) {
-  const rest = until === null ? "until healed" : `${lapse(until - now)} left`;
-  const when = element("span", "sub", state === "in force" ? `for ${lapse(now - start)}, ${rest}` : `${state}…`);
+  const open = takesOrders ? ", until healed" : "";
+  const rest = until === null ? open : `, ${lapse(until - now)} left`;
+  const when = element("span", "sub", state === "in force" ? `for ${lapse(now - start)}${rest}` : `${state}…`);
   const row = having(element("li", "", element("span", "", element("b", "", title), " ", when)), { "data-key": id });
   const heal = { "data-do": "heal", "data-id": id, "aria-label": `Heal: ${title}` };
   if (takesOrders) row.append(having(element("button", "", "Heal"), heal));

@@ -101,11 +101,12 @@ export function showFacts({ checked_until, why_check_ended, totals, pd, too_litt
 }
 
 /** @param {Live.Snapshot} snapshot @param {boolean} isOver */
-export function showClock({ now, limit, speed }, isOver) {
+export function showClock({ now, limit, speed, stage, expected_end }, isOver) {
   const pace = speed === null ? ", at full speed" : speed === 1 ? "" : `, ${speed} times as fast as real time`;
-  const left = limit === null || isOver ? "" : `, ends within ${lapse(limit - now)}`;
+  const estimate = expected_end !== null && expected_end > now ? `, about ${lapse(expected_end - now)} left` : "";
+  const left = limit === null ? estimate : `, ends within ${lapse(limit - now)}`;
   const time = element("b", "", clock(now));
-  fill("clock", isOver ? "last seen at " : "", time, isOver ? "" : left + pace);
+  fill("clock", isOver ? "last seen at " : "", time, isOver ? "" : `${stage && `, ${stage}`}${left}${pace}`);
   part("clock").className = limit !== null && !isOver && limit - now < 60 ? "maybe" : "sub";
 }
 

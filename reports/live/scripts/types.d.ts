@@ -48,6 +48,8 @@ declare namespace Live {
     more_findings: number;
     speed: number | null;
     limit: number | null;
+    stage: string;
+    expected_end: number | null;
     rate: number | null;
     rate_of: string;
     pd: string[];

@@ -53,6 +53,15 @@ def records_in(folder: RunFolder) -> dict[Path, bytes]:
     return {file.relative_to(folder.path): file.read_bytes() for file in folder.path.rglob("*.jsonl")}
 
 
+@pytest.mark.long
+def test_a_drill_shows_its_row_and_when_that_ends(tmp_path):
+    snapshots, _ = recorded(SPECS["a drill"](tmp_path), tmp_path)
+    during = next(shot for shot in snapshots if any(fault.state == "in force" for fault in shot.faults))
+    assert ("baseline" in snapshots[0].stage, "1 of 1" in during.stage) == (True, True)
+    assert during.faults[0].until == pytest.approx(during.faults[0].start + 3)
+    assert during.now < during.expected_end
+
+
 @pytest.mark.parametrize("case", SPECS)
 @pytest.mark.long
 def test_snapshots_change_no_record(tmp_path, case):
