@@ -1,4 +1,4 @@
-"""A run or a search ends with at most 15 lines of 80 columns, plus one for each finding and warning."""
+"""A run or a search ends with at most 15 lines of 80 columns, plus those of its notes. No sentence is cut."""
 
 import gzip
 import html
@@ -23,6 +23,8 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
+from quorumquake.reports.document.model import Row, Section, Table, folded
+from quorumquake.reports.run import document
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.terminal.console import say_notes
@@ -62,12 +64,12 @@ def unpacked(source, target):
 
 
 words = st.text("abcW,", min_size=1, max_size=12) | st.just("x" * 200)
-sentences = st.lists(words, min_size=1, max_size=60).map(" ".join)
+sentences = st.lists(words, min_size=1, max_size=18).map(" ".join)
 several = st.lists(sentences, max_size=6, unique=True)
 
 
 @given(assumed=several, warnings=several, links=several, names=several, untested=several)
-def test_any_valid_run_fits(assumed, warnings, links, names, untested):
+def test_any_valid_run_has_its_assumptions_and_warnings_in_whole_sentences(assumed, warnings, links, names, untested):
     results = Results(
         valid=True,
         exit_code=0,
@@ -83,7 +85,9 @@ def test_any_valid_run_fits(assumed, warnings, links, names, untested):
     text = made.screen(results, SEEN, FOLDER, untested=untested)
     shown = entries(text)
     assert (len(shown.get("warning", ())), len(shown.get("known", ()))) == (len(warnings), len(links))
-    assert_fits(text, len(warnings) + len(links) + len(shown.get("assumed", ())) - 1)  # `replay` adds a line
+    assert all(len(line) <= 80 or line.startswith(TO_COPY) for line in text.splitlines())
+    assert all(phrase[:299].replace(" ", "") in "".join(text.split()) for phrase in assumed)
+    assert [note.replace(" ", "") for note in shown.get("warning", ())] == [note.replace(" ", "") for note in warnings]
     assert "(exit code 0)" in text
     assert str(FOLDER.path) in text
 
@@ -92,7 +96,7 @@ def test_any_valid_run_fits(assumed, warnings, links, names, untested):
     ("fields", "words"),
     [
         ({"verdicts": [Verdict("a", True, assumed=["initial value 0 assumed"])]}, "initial value 0 assumed"),
-        ({"verdicts": [Verdict("a", True, assumed=["long " * 50, "no tap"])]}, "assumed: no tap"),
+        ({"verdicts": [Verdict("a", True, assumed=["long " * 50, "no tap"])]}, "; no tap (exit code"),
         ({"verdicts": [Verdict("coverage", True, details={"never_verified": ["clock"]})]}, "verified of clock"),
         ({"verdicts": [Verdict("locks", True, note="2 keys were not read")]}, "2 keys were not read"),
         ({"failure": "these faults may still be in force: kill. Run `quorumquake cluster heal a`"}, "cluster heal a`"),
@@ -104,6 +108,21 @@ def test_any_valid_run_fits(assumed, warnings, links, names, untested):
 )
 def test_whatever_qualifies_a_valid_verdict_is_on_the_screen(fields, words):
     assert words in " ".join(made.screen(Results(valid=True, **fields), SEEN, FOLDER).split())
+
+
+def test_a_long_warning_loses_only_whole_sentences():
+    sentence = "The machine was so crowded that its clients waited for the processor."
+    (shown,) = entries(made.screen(Results(valid=True, warnings=[f"{sentence} " * 20]), SEEN, FOLDER))["warning"]
+    assert shown == " ".join([sentence] * 3)
+
+
+def test_a_section_of_a_capability_is_on_the_screens_and_the_page_by_its_level(monkeypatch):
+    tables = [Table(["store"], [Row([name])]) for name in ("kv-first", "kv-folded")]
+    sections = [Section("Stores", tables[:1], fold="open"), folded("more", "More", "", tables[1:])]
+    monkeypatch.setattr(document, "declared", lambda _: [lambda *_: sections])
+    results, history = Results(valid=True), History.from_ops([Op(0, 0, 0, "invoke", "read")], PlainEncoder())
+    outputs = made.screen(results, SEEN), made.details(results, SEEN), made.page(results, history)
+    assert [("kv-first" in text, "kv-folded" in text) for text in outputs] == [(True, False), *[(True, True)] * 2]
 
 
 def test_the_report_has_the_warning_on_an_expired_entry():
