@@ -13,7 +13,7 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.costs import GroupCost
 from quorumquake.harness.records.live import Cost
 from quorumquake.reports.drill.columns import COLUMNS
-from quorumquake.reports.drill.figures import FORCED, UNKNOWN
+from quorumquake.reports.drill.figures import UNKNOWN
 from quorumquake.reports.drill.lines import Line, baseline_line, line_of
 from quorumquake.reports.words.faults import fault_names
 
@@ -48,7 +48,7 @@ def live_cost(cost: GroupCost, *, is_final: bool, is_audited: bool = False) -> C
             text = AT_THE_END
         figures.append((
             upper_first(COLUMNS[column].title),
-            f"{text}, {cell.note}" if cell.note.endswith(FORCED) else text,
+            f"{text}, {cell.note}" if cell.note else text,
         ))
     return Cost(cost.faults, row.title, start, figures, is_final)
 
