@@ -138,7 +138,7 @@ def test_an_early_stop_is_no_error(tmp_path, kind, is_error):
     folder = RunFolder(tmp_path)
     (note,) = re.findall(r'<div class="note">(.*: why.*)</div>', render_report(results, HISTORY))
     (line,) = re.findall(r".*: why", made.screen(results, overview(HISTORY), folder))
-    assert ("error" in note, "error" in line) == (is_error, is_error)
+    assert ("error" in note.lower(), "error" in line) == (is_error, is_error)
 
 
 @pytest.mark.usefixtures("true_sentences")

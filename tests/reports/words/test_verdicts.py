@@ -108,7 +108,7 @@ def test_half_commits_are_attributed_to_the_client(seen: Overview, valid, headli
     client = Verdict("client-anomaly", valid, [HALF], {"half-commit": 1}, note=NOTE)
     verdicts = [Verdict("strict-serializability", valid=True), client]
     text = made.details(made.results(valid, verdicts=verdicts), seen)
-    assert text.startswith(f"{headline} (exit code ")
+    assert " ".join(text.split()).startswith(f"{headline} (exit code ")
     assert reason in " ".join(text.split())
     assert "T17 was acknowledged" in text
 
