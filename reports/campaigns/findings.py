@@ -7,7 +7,6 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
 from quorumquake.reports.document.model import Block, Command, Level, Note, Text, plain
-from quorumquake.reports.terminal.first_screen import FirstScreen
 from quorumquake.reports.words.advice import advice_on
 from quorumquake.reports.words.known_matches import KnownEntry
 
@@ -48,18 +47,6 @@ def linked_notes(findings: Sequence[ListedFinding], anchors: Sequence[str]) -> I
     """Yield ``finding_notes`` with links to the sections on the findings. ``anchors`` follows ``new_first``."""
     for note, anchor in zip(finding_notes(findings), anchors, strict=True):
         yield replace(note, text=Text(plain(note.text, Level.PAGE), link=anchor and f"#{anchor}"))
-
-
-def add_known_notices(screen: FirstScreen, entries: Sequence[KnownEntry], trial: str = "") -> None:
-    """Add one line for each accepted bug that occurred, and for each entry that needs attention.
-
-    ``trial`` is the noun for one trial of a campaign, such as ``round``; empty for one run.
-    """
-    for entry in entries:
-        if entry.covers:
-            where = f", in {count(entry.runs, trial)}" if trial else ""
-            screen.notice("accepted" if trial else "known", _known_words(entry, where), 2)
-        screen.notice("warning", entry.warning())
 
 
 def _known_words(known: KnownEntry, where: str) -> str:

@@ -50,7 +50,7 @@ from quorumquake.reports.document.model import (
 )
 from quorumquake.reports.statistics.measures import THROUGHPUT, UNANSWERED
 from quorumquake.reports.upgrade.words import COST_HEADS
-from quorumquake.reports.words.release_bugs import method_words
+from quorumquake.reports.words.release_bugs import bug_table, method_words
 
 _INTERVALS: Final = (
     "In 99 of 100 comparisons, a change lies within its interval. So B may still be worse by as much as an interval "
@@ -153,18 +153,9 @@ def _bug_facts(comparison: Comparison) -> Iterator[Fact]:
 
 
 def _bug_tables(comparison: Comparison) -> Section:
-    tables = [
-        Section(f"The upgrade {verb}", [Table(["bug", "harm", "state", "report"], list(map(_bug_row, bugs)))])
-        for verb, bugs in _changed_bugs(comparison).items()
-    ]
+    tables = [Section(f"The upgrade {verb}", [bug_table(bugs)]) for verb, bugs in _changed_bugs(comparison).items()]
     gist = f'{method_words()} "May" marks a bug whose first release we do not know, or a build that is no release.'
     return Section("Known bugs of the releases", tables, anchor="release-bugs", gist=gist, level=Level.PAGE)
-
-
-def _bug_row(bug: KnownBug) -> Row:
-    title = bug.title if bug.title.startswith(bug.component) else f"{bug.component}: {bug.title}"
-    report = Text(link_label(bug.link), link=bug.link) if bug.link.startswith("https://") else "none upstream"
-    return Row([title, bug.harm, bug.fix or "no fix known", report])
 
 
 def _lockstep(searches: LockstepSearches, folder: Path) -> Section:

@@ -2,7 +2,6 @@
 
 import contextlib
 from collections.abc import Iterator, Sequence
-from typing import Final
 
 from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.core.command_text import command_text
@@ -17,12 +16,11 @@ from quorumquake.reports.run.notes import finding_notes, incident_notes, reason_
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.summary import beside_story, leads, story_entries
+from quorumquake.reports.terminal.first_screen import REST
 from quorumquake.reports.words.blame import origin_words
 from quorumquake.reports.words.reach import missed_line
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.words.verdicts import headline, left_out_words, summary
-
-_REST: Final = "The report has the rest, and --details prints it."
 
 
 def run_document(
@@ -58,7 +56,7 @@ def run_document(
     if not is_report_stale:
         blocks.append(Command("report", str(folder.report) if has_report else command_text("report", str(folder.path))))
     blocks += _commands(results, folder, replay_options)
-    return Document(headline(results), ExitCode(results.exit_code), blocks, footer=_REST)
+    return Document(headline(results), ExitCode(results.exit_code), blocks, footer=REST)
 
 
 def added_sections(results: Results, folder: RunFolder, seen: Overview) -> list[Section]:

@@ -1,4 +1,1 @@
-"""The building blocks of all output on a terminal: safe text, paragraphs, the first screen, and progress.
-
-``first_screen.py`` keeps the end of each run and search within one screen.
-"""
+"""Safe output and progress on a terminal. ``reports/document/`` prints the result of a command."""

@@ -13,7 +13,7 @@ import msgspec
 from quorumquake.harness.core.errors import without_commands
 from quorumquake.harness.core.text import escaped
 
-_STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``text_page.Page`` uses
+_STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what the screen of a document uses
 _SETTINGS_FILE: Final = re.compile(r"(?<!\S)[\w./~-]*/[\w.-]+\.(?:ya?ml|toml)\b")
 # What can begin markup in a cell, for CommonMark and GitHub: also formulas, emojis and links without brackets.
 _MARKUP: Final = re.compile(r"[\\`*\[\]<>&~$@]|(?<![^\W_])_|_(?![^\W_])|:(?=\S)|(?<=[wW]{3})\.")

@@ -121,11 +121,6 @@ def method_words() -> str:
     )
 
 
-def bug_rows(bugs: Sequence[KnownBug]) -> list[tuple[KnownBug, str]]:
-    """Return each bug with the label of its link, for the macro ``bugs`` of the templates."""
-    return [(bug, link_label(bug.link)) for bug in bugs]
-
-
 def bugs_section(builds: Sequence[Build]) -> Section:
     """Return the section that lists the known bugs of these builds with their links."""
     certain, possible = _split(known_bugs(builds))
@@ -134,10 +129,10 @@ def bugs_section(builds: Sequence[Build]) -> Section:
     doubt = "We do not know in which release each of these bugs began."
     if others:
         doubt = f"We do not know the tested {listed(others)} as a release; a hotfix, a nightly or an own build differs."
-    may_have = [Paragraph(doubt, is_caption=True), _bug_table(possible)] if possible else []
+    may_have = [Paragraph(doubt, is_caption=True), bug_table(possible)] if possible else []
     blocks = [
         Paragraph(f"This is about {listed(names)}. {method_words()}"),
-        Section("It has", [_bug_table(certain)]),
+        Section("It has", [bug_table(certain)]),
         Section(f"It may have {len(possible)}{' more' if certain else ''}", may_have, fold="closed"),
     ]
     return Section(
@@ -145,7 +140,8 @@ def bugs_section(builds: Sequence[Build]) -> Section:
     )
 
 
-def _bug_table(bugs: Sequence[KnownBug]) -> Table:
+def bug_table(bugs: Sequence[KnownBug]) -> Table:
+    """Return the table of these bugs, with the links to their reports."""
     rows = []
     for bug in bugs:
         title = bug.title if bug.title.startswith(bug.component) else f"{bug.component}: {bug.title}"

@@ -10,11 +10,11 @@ from quorumquake.harness.history.faults import faults_of, with_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.wrapping import first_sentences
 from quorumquake.reports.pages.bug_links import with_bug_links
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.run.sections import list_steps
 from quorumquake.reports.story.focus import find_focus
-from quorumquake.reports.terminal.first_screen import fit_sentences
 from quorumquake.reports.timeline.scene import Scene
 from quorumquake.reports.words.faults import fault_names
 
@@ -72,9 +72,8 @@ def test_only_the_address_of_a_recognised_bug_becomes_a_link():
 
 def test_the_terminal_cuts_an_incident_at_the_end_of_a_sentence():
     text = "kv3 answered at 31.028 s. kv3 had been replaced as leader."
-    assert fit_sentences(text, 40, 1) == ["kv3 answered at 31.028 s. …"]
-    assert fit_sentences(text, 40, 2) == ["kv3 answered at 31.028 s. kv3 had been", "replaced as leader."]
-    assert fit_sentences("No. kv3 had been replaced as leader.", 20, 1) == ["No. kv3 had been…"]
+    assert [first_sentences(text, 40, lines) for lines in (1, 2)] == ["kv3 answered at 31.028 s.", text]
+    assert first_sentences(text, 20, 1) == "kv3 answered at 31.028 s."
 
 
 def crashes():

@@ -24,11 +24,11 @@ from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
 from quorumquake.reports.document.model import Row, Section, Table, folded
+from quorumquake.reports.document.wrapping import wrap
 from quorumquake.reports.run import document
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.terminal.console import say_notes
-from quorumquake.reports.terminal.first_screen import fit
 from tests.reports import made
 from tests.support.forked import quorumquake
 from tests.support.searches import fuzz_text, rounds_page, rounds_text
@@ -142,11 +142,8 @@ def test_an_unknown_run_says_why_and_what_to_do(doubt, advice):
 
 @pytest.mark.parametrize("whole", ["`quorumquake cluster heal --hosts hosts.toml`", "/very" * 30 + "/long"])
 @pytest.mark.parametrize("before", range(0, 30, 3))
-def test_a_path_or_a_command_is_whole_or_absent(whole, before):
-    lines = fit(f"{'word ' * before}{whole} {'more ' * 40}", 68, 2)
-    assert len(lines) == 2
-    assert lines[-1].endswith("…")
-    assert any(whole in line for line in lines) or whole[:4] not in "".join(lines)
+def test_a_path_or_a_command_stays_in_one_line(whole, before):
+    assert any(whole in line for line in wrap(f"{'word ' * before}{whole} {'more ' * 40}", 68))
 
 
 @pytest.mark.long
