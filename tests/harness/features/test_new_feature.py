@@ -11,13 +11,13 @@ from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.reports.run import html
+from quorumquake.reports.run import document
 from tests.harness.features.embargo import FILE, Banned, Embargo, sections
 
 
 @pytest.fixture
 def embargo(monkeypatch):
-    monkeypatch.setattr(html, "declared", lambda part: (*declared(part), sections))
+    monkeypatch.setattr(document, "declared", lambda part: (*declared(part), sections))
     FEATURES.insert(-1, Embargo)
     yield
     FEATURES.remove(Embargo)

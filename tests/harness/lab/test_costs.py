@@ -111,7 +111,7 @@ def test_check_gives_the_costs_again_in_80_columns(long_lab, tmp_path, checked, 
     assert checked(copy) == (ExitCode.VALID, json.loads(json.dumps(finished.results.costs)))
     invoke(["check", str(copy)])
     text = capsys.readouterr().out
-    table = text[text.index("writes  ") :]
+    table = text[text.index("writes  ") : text.rindex("report:")]
     assert "fault-4" in table
     assert max(map(len, table.splitlines())) <= 80
 

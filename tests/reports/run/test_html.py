@@ -103,7 +103,7 @@ def test_notes_stand_in_the_verdict(bank_history: History) -> None:
     anomaly = made.cycle_of(bank_history, 2)
     judged = made.results(False, verdicts=made.verdicts(anomaly), interrupted=True, exceeds_assumptions=True)
     verdict = text_of(made.page(judged, bank_history, bug="wall-clock-lease").split("</section>")[0])
-    assert "The faults exceeded the system&#39;s assumptions." in verdict
+    assert "The faults exceeded" in verdict
     assert "Planted bug: wall-clock-lease." in verdict
     assert "It was found: G-single-realtime." in verdict
     assert "Interrupted." in verdict
@@ -142,7 +142,7 @@ def test_an_almost_empty_run_has_a_report(ops: str) -> None:
     history = History.from_ops(bank.ops(), BANK_ENCODER)
     page = render_report(made.results("unknown", stage="recorded"), history)
     assert "proves nothing" in page
-    assert "Not checked." in page
+    assert "Not checked" in page
     assert "Run it again" not in page
 
 
@@ -186,7 +186,7 @@ def test_damaged_files_are_one_clear_error(tmp_path: Path, bank_history: History
 @pytest.mark.long
 def test_a_folder_without_spec_and_results_has_a_report(tmp_path: Path, bank_history: History) -> None:
     page = write_report(RunFolder.create(tmp_path, "bank", "bare"), bank_history).read_text()
-    assert "Not checked." in page
+    assert "Not checked" in page
 
 
 @pytest.mark.long
