@@ -22,8 +22,8 @@ from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import table_of
-from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.records.live import Progress
+from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run

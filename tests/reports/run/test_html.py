@@ -106,7 +106,7 @@ def test_notes_stand_in_the_verdict(bank_history: History) -> None:
     assert "The faults exceeded" in verdict
     assert "Planted bug: wall-clock-lease." in verdict
     assert "It was found: G-single-realtime." in verdict
-    assert "Interrupted." in verdict
+    assert "interrupted" in verdict
     other = made.results(False, verdicts=made.verdicts(Anomaly("wrong-total", anomaly.ops[:1], "790 was seen.")))
     assert "It was not found. Expected: lost-update." in text_of(made.page(other, bank_history, bug="unsynced-log"))
 
