@@ -12,9 +12,10 @@ from quorumquake.harness.feature import CheckCase, Feature, Features, Stage
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.model import Block, Paragraph, Section, Text, folded
+from quorumquake.reports.sections.release_bugs import bugs_section
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.known_matches import entries_of
-from quorumquake.reports.words.release_bugs import bugs_section, builds_of
+from quorumquake.reports.words.release_bugs import builds_of
 
 
 class Known(Feature):

@@ -20,8 +20,8 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.model import (
     Section,
 )
+from quorumquake.reports.sections.reach import reach_section
 from quorumquake.reports.statistics.overview import Overview
-from quorumquake.reports.words.reach import reach_section
 
 
 class ReachWatch(Feature):

@@ -14,11 +14,12 @@ from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun
 from quorumquake.reports.bug_report.steps import HARNESS
 from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Topic
-from quorumquake.reports.rules.section import message_lines, rule_heading
+from quorumquake.reports.rules.section import message_lines
 from quorumquake.reports.shrink.result import ShrinkResult
 from quorumquake.reports.shrink.views import failure_rate_words, variant_words
 from quorumquake.reports.story.model import Step, Story, VersionTable
 from quorumquake.reports.terminal.text_table import table_lines
+from quorumquake.reports.words.advisory import rule_heading
 
 ISSUE_BYTES: Final = 65_536  # GitHub's limit is in characters, and a text has no more characters than bytes
 _SMALL: Final = 2_000  # bytes of a block

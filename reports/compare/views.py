@@ -48,9 +48,10 @@ from quorumquake.reports.document.model import (
     file_link,
     verdict_text,
 )
+from quorumquake.reports.sections.release_bugs import bug_table
 from quorumquake.reports.statistics.measures import THROUGHPUT, UNANSWERED
 from quorumquake.reports.upgrade.words import COST_HEADS
-from quorumquake.reports.words.release_bugs import bug_table, method_words
+from quorumquake.reports.words.release_bugs import method_words
 
 _INTERVALS: Final = (
     "In 99 of 100 comparisons, a change lies within its interval. So B may still be worse by as much as an interval "

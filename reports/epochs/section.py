@@ -20,7 +20,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.epochs.words import EPOCHS, epoch_lines, invalid_epochs
 from quorumquake.reports.figures.plots import FAILED, MUTED, OKAY, UNSURE, WRONG, add_legend, figure_of
-from quorumquake.reports.pages.proofs import ShownAnomaly
+from quorumquake.reports.story.proofs import ShownAnomaly
 from quorumquake.reports.words.faults import in_force_words
 from quorumquake.reports.words.verdicts import describe_anomaly, leading_first
 

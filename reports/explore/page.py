@@ -31,7 +31,7 @@ from quorumquake.reports.document.model import (
 from quorumquake.reports.document.publish import write_page
 from quorumquake.reports.index.page import INDEX, find_runs, write_index
 from quorumquake.reports.index.rows import IndexRow
-from quorumquake.reports.pages.proofs import anchor_of
+from quorumquake.reports.story.proofs import anchor_of
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.first_screen import REST
 

@@ -10,7 +10,6 @@ from markupsafe import Markup
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, duration, instant, length, listed, period, printable
 from quorumquake.reports.pages.bug_links import link_bugs, own_reports, with_bug_links
-from quorumquake.reports.stalls.words import probe_sentences
 from quorumquake.reports.words import faults as fault_wording
 from quorumquake.reports.words import model_table
 from quorumquake.reports.words import verdicts as wording
@@ -53,7 +52,6 @@ def jinja_environment() -> jinja2.Environment:
         listed=listed,
         own_reports=own_reports,
         period=period,
-        probe_sentences=probe_sentences,
         fault_wording=fault_wording,
         model_table=model_table,
         wording=wording,

@@ -5,7 +5,7 @@ from typing import Final
 
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
-from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.core.text import count, instant
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.model import (
@@ -21,15 +21,10 @@ from quorumquake.reports.document.model import (
     folded,
 )
 from quorumquake.reports.statistics.overview import Overview
+from quorumquake.reports.words.advisory import rule_heading
 
-_NAME: Final = 60  # characters
 _BREACHES: Final = 5  # of one rule
 _UNDECIDED: Final = "A case is undecided if the record lacks what would decide it."
-
-
-def rule_heading(broken: BrokenRule) -> str:
-    """Return ``one-vote, broken 3 times``."""
-    return f"{printable(broken.label, _NAME)}, broken {'once' if broken.count == 1 else count(broken.count, 'time')}"
 
 
 def message_lines(breach: Breach) -> list[str]:

@@ -46,7 +46,6 @@ from quorumquake.reports.epochs.section import (
 )
 from quorumquake.reports.figures.lanes import draw_lanes, window_around
 from quorumquake.reports.pages.bug_links import recognitions_in
-from quorumquake.reports.pages.proofs import show_anomalies, show_incidents
 from quorumquake.reports.pages.render import render_page
 from quorumquake.reports.run.document import added_sections
 from quorumquake.reports.run.notes import warning_notes
@@ -56,7 +55,9 @@ from quorumquake.reports.run.story import build_story
 from quorumquake.reports.servers.leaders import leader_moves, leader_terms, read_leaders
 from quorumquake.reports.servers.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.servers.series import read_series, series_notes
+from quorumquake.reports.stalls.words import probe_sentences
 from quorumquake.reports.statistics.overview import Overview, overview
+from quorumquake.reports.story.proofs import show_anomalies, show_incidents
 from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.timeline.embed import build_timeline
 from quorumquake.reports.timeline.payload import PARALLEL_ENTRIES
@@ -263,6 +264,7 @@ def _render(
         story_leads=story_leads,
         notes=blocks_html(notes, bugs),
         models={model: valid for model, valid in results.models.items() if is_model(model)},
+        probes=probe_sentences(results),
         missed=missed_line(results),
         gists={section.anchor: section.gist for section in sections},
         open_sections=blocks_html([section for section in sections if section.fold == "open"], bugs),

@@ -4,16 +4,10 @@ from collections import defaultdict
 from typing import Final
 
 from quorumquake.checkers.anomalies import failing_option
-from quorumquake.harness.core.broken_rule import BROKEN_RULE
-from quorumquake.harness.core.text import listed, printable, upper_first
+from quorumquake.harness.core.broken_rule import BROKEN_RULE, BrokenRule
+from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Paragraph,
-    Section,
-    folded,
-)
-from quorumquake.reports.rules.section import rule_heading
 
 _NAME: Final = 60  # characters
 _SENTENCE: Final = 2_000
@@ -27,6 +21,11 @@ def advisory_title(name: str, rule: str = "") -> str:
 def title_of(finding: Anomaly) -> str:
     """Return the ``advisory_title`` of a finding in the results of a run."""
     return advisory_title(finding.name, finding.rule or "")
+
+
+def rule_heading(broken: BrokenRule) -> str:
+    """Return ``one-vote, broken 3 times``."""
+    return f"{printable(broken.label, _NAME)}, broken {'once' if broken.count == 1 else count(broken.count, 'time')}"
 
 
 def reported_words(results: Results) -> str:
@@ -53,19 +52,3 @@ def finding_sentence(finding: Anomaly) -> str:
     """Return the explanation of a finding without its name, and the known bug that it resembles."""
     known = f" It {printable(finding.recognised.brief, 200)}." if finding.recognised else ""
     return upper_first(printable(finding.explanation.removeprefix(f"{finding.name}: "), _SENTENCE)) + known
-
-
-def advisory_sections(results: Results, check: str, title: str) -> list[Section]:
-    """Return a section that lists the findings of a check; none if the run lacks that check."""
-    return [
-        folded(
-            check,
-            title,
-            advisory.totals,
-            [Paragraph(finding_sentence(finding)) for finding in advisory.found]
-            or [Paragraph("It has found nothing.")],
-            is_open=bool(advisory.found),
-        )
-        for advisory in results.advisories()
-        if advisory.check == check
-    ]

@@ -1,4 +1,4 @@
-"""Says what the tested release is known to have: in two sentences, and as a section of a report."""
+"""Says what the tested release is known to have: in two sentences."""
 
 import contextlib
 from collections.abc import Sequence
@@ -8,19 +8,11 @@ import msgspec
 
 from quorumquake.harness.config.image_names import LOCAL_TAG, split_image
 from quorumquake.harness.config.options import SERVERS
-from quorumquake.harness.core.known import UNRELEASED, link_label
+from quorumquake.harness.core.known import UNRELEASED
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
 from quorumquake.harness.stored.spec import read_description
-from quorumquake.reports.document.model import (
-    Level,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    Text,
-)
 from quorumquake.reports.words.run_facts import store_versions
 
 KNOWN_BUGS: Final = "known bugs"  # the name of the line on a screen
@@ -83,7 +75,7 @@ def bugs_line(builds: Sequence[Build], subject: str = "The tested build") -> str
     if not builds:
         return ""
     bugs = known_bugs(builds)
-    certain, possible = _split(bugs)
+    certain, possible = by_certainty(bugs)
     if certain:
         counted = f"has {_counts(certain)}" + (f", and may have {len(possible)} more" if possible else "")
     else:
@@ -100,7 +92,8 @@ def named_bugs_line(builds: Sequence[Build]) -> str:
     return bugs_line(builds, f"TiKV {listed(versions, 'or')}") if versions else bugs_line(builds)
 
 
-def _split(bugs: Sequence[KnownBug]) -> tuple[list[KnownBug], list[KnownBug]]:
+def by_certainty(bugs: Sequence[KnownBug]) -> tuple[list[KnownBug], list[KnownBug]]:
+    """Return the bugs that a build has, and those that it may have."""
     return [bug for bug in bugs if bug.is_certain], [bug for bug in bugs if not bug.is_certain]
 
 
@@ -119,32 +112,3 @@ def method_words() -> str:
         f"The list is of {bug_list().dated}, model-labelled from {bug_list().sources}, and not complete. "
         "Many bugs need a certain feature. None of them changes the verdict."
     )
-
-
-def bugs_section(builds: Sequence[Build]) -> Section:
-    """Return the section that lists the known bugs of these builds with their links."""
-    certain, possible = _split(known_bugs(builds))
-    names = [f"{build.component} {build.name if build.version else 'of an unknown version'}" for build in builds]
-    others = sorted({build.component for build in builds if not build.is_release}, reverse=True)
-    doubt = "We do not know in which release each of these bugs began."
-    if others:
-        doubt = f"We do not know the tested {listed(others)} as a release; a hotfix, a nightly or an own build differs."
-    may_have = [Paragraph(doubt, is_caption=True), bug_table(possible)] if possible else []
-    blocks = [
-        Paragraph(f"This is about {listed(names)}. {method_words()}"),
-        Section("It has", [bug_table(certain)]),
-        Section(f"It may have {len(possible)}{' more' if certain else ''}", may_have, fold="closed"),
-    ]
-    return Section(
-        "Bugs of this release", blocks, anchor="release-bugs", gist=bugs_line(builds), fold="closed", level=Level.PAGE
-    )
-
-
-def bug_table(bugs: Sequence[KnownBug]) -> Table:
-    """Return the table of these bugs, with the links to their reports."""
-    rows = []
-    for bug in bugs:
-        title = bug.title if bug.title.startswith(bug.component) else f"{bug.component}: {bug.title}"
-        report = Text(link_label(bug.link), link=bug.link) if bug.link.startswith("https://") else "none upstream"
-        rows.append(Row([title, bug.harm, bug.fix or "no fix known", report]))
-    return Table(["bug", "harm", "state", "report"], rows)

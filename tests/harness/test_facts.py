@@ -27,8 +27,8 @@ from quorumquake.harness.records.library import Mistake
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.harness.records.stalls.settling import LockId, SettleResult, SurvivingLock
 from quorumquake.reports.bug_report.redaction import without_cluster_details
-from quorumquake.reports.pages.proofs import show_anomalies
 from quorumquake.reports.run.warnings import warnings_of
+from quorumquake.reports.story.proofs import show_anomalies
 from quorumquake.reports.words.operations import Traces
 from tests.support.nonsense import NONSENSE
 

@@ -20,7 +20,8 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.document.model import Document, Level
 from quorumquake.reports.document.screen import plain_text
-from quorumquake.reports.words.reach import missed_line, reach_section
+from quorumquake.reports.sections.reach import reach_section
+from quorumquake.reports.words.reach import missed_line
 from tests.compat.conftest import call
 from tests.harness.features.alone import alone, during_run
 
