@@ -33,7 +33,7 @@ def assert_takes_part(out, **options):
     def assert_shows():
         verdicts = json.loads(folder.results.read_text())["verdicts"]
         assert [each["valid"] for each in verdicts if each["checker"] == "embargo"] == [True]
-        assert f"<p>&lt;process 0&gt;: {refused} refusals</p>" in folder.report.read_text()
+        assert f">&lt;process 0&gt;: {refused} refusals</p>" in folder.report.read_text()
 
     assert_shows()
     folder.results.unlink()

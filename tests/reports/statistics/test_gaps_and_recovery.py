@@ -166,7 +166,9 @@ def test_a_thread_that_never_recovers_is_reported() -> None:
         r"outage: no operation succeeded for 3\.7\d s, from 12\.0\d\d s on \(it began under kill of pd1 and kv2\)",
         " ".join(text.split()),
     )
-    assert re.search(r"recovery: +every client succeeded again within 4\.\d+ s after a fault \(slowest: kill\)\n", text)
+    assert re.search(
+        r"recovery: +every client succeeded again within 4\.\d+ s after a fault \(slowest:\s+kill\)\n", text
+    )
 
 
 def test_open_operations_count_as_info() -> None:
