@@ -27,6 +27,11 @@ _BREACHES: Final = 5  # of one rule
 _UNDECIDED: Final = "A case is undecided if the record lacks what would decide it."
 
 
+def rule_sentence(broken: BrokenRule) -> str:
+    """Return what a rule demands; empty for the rule of a newer version."""
+    return f"The rule: {RULES[broken.rule]}" if broken.rule in RULES else ""
+
+
 def message_lines(breach: Breach) -> list[str]:
     """Return a line with the time for each message of a breach."""
     return [f"{instant(message.time_ns)}  {message.text}" for message in breach.messages]
@@ -69,7 +74,7 @@ def _broken_rule(broken: BrokenRule) -> Section:
         further.append(Paragraph(f"results.json has {len(broken.breaches)} of them.", is_caption=True))
     remarks = [*broken.doubts(), *([broken.recognised.sentence] if broken.recognised else [])]
     blocks = [
-        Paragraph(f"The rule: {RULES[broken.rule]}" if broken.rule in RULES else "", is_caption=True),
+        Paragraph(rule_sentence(broken), is_caption=True),
         *_breach(first),
         Paragraph(" ".join(remarks)),
         Section(count(len(others), "more breach", "more breaches"), further, fold="closed", level=Level.PAGE),
