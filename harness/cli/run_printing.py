@@ -16,8 +16,8 @@ from quorumquake.harness.run.plan import Plan, unused_modes, used_client
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.reports.document.lists import first_names_text
 from quorumquake.reports.terminal.console import as_json, say, show
-from quorumquake.reports.terminal.first_screen import some_of
 from quorumquake.reports.terminal.progress import LiveLine
 from quorumquake.reports.words.verdicts import planned_faults, tested_cluster
 from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
@@ -82,7 +82,7 @@ def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
     if finished.failure:
         say(finished.failure)
     modes = unused_modes(spec) if traits_of(plan.workload).has_transactions else ""
-    untested = [some_of(list(plan.skipped_faults), after=": not available here"), modes]
+    untested = [first_names_text(list(plan.skipped_faults), after=": not available here"), modes]
     text = run_output(finished.results, finished.history, output, finished.folder, spec=spec, untested=untested)
     show(text.rstrip("\n"))
     if modes and finished.results.valid is True and (output.details or output.format == "json"):

@@ -6,8 +6,8 @@ from typing import Self
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.document.lists import first_names_text
 from quorumquake.reports.document.model import Block, Case, Note
-from quorumquake.reports.terminal.first_screen import some_of
 
 
 class Conclusion(RunOutcome):
@@ -40,7 +40,7 @@ class DroppedRuns(Conclusion, kw_only=True):
         """
         distinct = list(dict.fromkeys(map(str, seeds.values())))
         allowed = f"The budget of {budget} allowed {count(done, 'repetition')} of {planned}"
-        summary = f"{allowed}, and dropped {some_of(distinct, 'seeds ' if distinct[1:] else 'seed ')}."
+        summary = f"{allowed}, and dropped {first_names_text(distinct, 'seeds ' if distinct[1:] else 'seed ')}."
         headline = f"{'Unknown: the' if is_needed else 'The'} budget dropped {count(len(seeds), 'run')}"
         return cls(ExitCode.UNKNOWN if is_needed else ExitCode.VALID, "", headline, summary, dropped=list(seeds))
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from quorumquake.harness.core.text import count, listed
-from quorumquake.reports.document.model import Level, Text, Words
+from quorumquake.reports.document.model import Level, Text, Words, plain
 
 _ROOM: Final = 68  # columns beside the name of a fact
 
@@ -20,12 +20,18 @@ def first_names(names: Sequence[str], before: str = "", after: str = "") -> Word
     return ""
 
 
-def verified_faults(verified: Mapping[str, int]) -> Words:
+def first_names_text(names: Sequence[str], before: str = "", after: str = "") -> str:
+    """Return the short form of ``first_names``, for a message that is no part of a document."""
+    return plain(first_names(names, before, after), Level.SCREEN)
+
+
+def verified_faults(verified: Mapping[str, int], unverified: int = 0) -> Words:
     """Count faults: ``7 verified (5 kill, 2 pause)``. The first screen has the kinds only if they fit into the line."""
     kinds = [f"{times:,} {kind}" for kind, times in (+Counter(verified)).most_common()]
+    rest = f"; {unverified:,} unverified, not counted" if unverified else ""
     if not kinds:
-        return "none verified"
+        return f"none verified{rest}"
     total, named = f"{sum(verified.values()):,} verified", ", ".join(kinds)
-    if len(whole := f"{total} ({named})") <= _ROOM:
+    if len(whole := f"{total} ({named}){rest}") <= _ROOM:
         return whole
-    return [f"{total}, of {count(len(kinds), 'kind')}", Text(named, is_aside=True, level=Level.SUMMARY)]
+    return [f"{total}, of {count(len(kinds), 'kind')}", Text(named, is_aside=True, level=Level.SUMMARY), rest]

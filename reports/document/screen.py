@@ -28,6 +28,8 @@ from quorumquake.reports.document.model import (
 from quorumquake.reports.document.screen_table import Line, mark_of, table_lines
 from quorumquake.reports.document.wrapping import COLUMNS, NBSP, first_sentences, wrap
 
+REST: Final = "The report has the rest, and --details prints it."  # the usual footers
+REST_WITHOUT_REPORT: Final = "The option --details prints the rest."
 MARGIN: Final = 12  # columns of the names before notes, facts and commands
 _LINES: Final = 14  # of the first screen, without its notes; `replay` and some options print the 15th
 _VERDICT_STYLES: Final = frozendict({ExitCode.VALID: "bold green", ExitCode.ANOMALY: "bold red"})

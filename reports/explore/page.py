@@ -29,11 +29,11 @@ from quorumquake.reports.document.model import (
     file_link,
 )
 from quorumquake.reports.document.publish import write_page
+from quorumquake.reports.document.screen import REST
 from quorumquake.reports.index.page import INDEX, find_runs, write_index
 from quorumquake.reports.index.rows import IndexRow
 from quorumquake.reports.story.proofs import anchor_of
 from quorumquake.reports.terminal.console import say
-from quorumquake.reports.terminal.first_screen import REST
 
 
 def finding_blocks(findings: Sequence[ListedFinding], code: ExitCode) -> list[Block]:

@@ -16,12 +16,12 @@ from quorumquake.reports.campaigns.many_runs import losses_words
 from quorumquake.reports.campaigns.trial import verdict_counts
 from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import Block, Command, Document, Fact, Level, Note, Text, file_link
+from quorumquake.reports.document.screen import REST_WITHOUT_REPORT
 from quorumquake.reports.explore.changed_lines import LCOV
 from quorumquake.reports.explore.changed_lines_views import changed_blocks, changed_section
 from quorumquake.reports.explore.new_states import progress_sections, trend, workload_shares
 from quorumquake.reports.explore.page import explore_cases, finding_blocks, finding_sections
 from quorumquake.reports.explore.rounds import NOT_MEASURED, RoundsFinding, RoundsSummary
-from quorumquake.reports.terminal.first_screen import REST_WITHOUT_REPORT
 from quorumquake.reports.words.known_matches import KnownEntry
 from quorumquake.reports.words.run_facts import planted_words
 

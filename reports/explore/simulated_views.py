@@ -14,9 +14,9 @@ from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.findings import finding_notes, leading_finding
 from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import Command, Document, Fact, Level, Note, Row, Section, Table
+from quorumquake.reports.document.screen import REST_WITHOUT_REPORT
 from quorumquake.reports.explore.page import explore_cases, finding_blocks, finding_sections
 from quorumquake.reports.explore.simulated import SearchSummary
-from quorumquake.reports.terminal.first_screen import REST_WITHOUT_REPORT
 from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace
 from quorumquake.reports.terminal.progress import LiveDisplay
 

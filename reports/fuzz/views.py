@@ -33,10 +33,10 @@ from quorumquake.reports.document.model import (
     facts,
     file_link,
 )
+from quorumquake.reports.document.screen import REST
 from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.step_table import setting_of, step_table, table_head
-from quorumquake.reports.terminal.first_screen import REST
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.verdicts import describe_anomaly
 

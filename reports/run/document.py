@@ -10,13 +10,13 @@ from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.model import Block, Command, Document, Level, Note, Paragraph, Section
+from quorumquake.reports.document.screen import REST
 from quorumquake.reports.run.anomaly_text import anomaly_blocks
 from quorumquake.reports.run.facts import detail_facts, load_facts, scope_facts, service_facts
 from quorumquake.reports.run.notes import finding_notes, incident_notes, reason_notes, warning_notes
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.summary import beside_story, leads, story_entries
-from quorumquake.reports.terminal.first_screen import REST
 from quorumquake.reports.words.blame import origin_words
 from quorumquake.reports.words.reach import missed_line
 from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bugs_line, builds_of

@@ -14,13 +14,13 @@ from quorumquake.harness.core.verdict import Validity
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ROWS
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import Fact, Level, Text, facts
 from quorumquake.reports.epochs.words import EPOCHS, epoch_lines
 from quorumquake.reports.servers.leaders import leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.stalls.words import probe_sentences
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.table.section import Selects
-from quorumquake.reports.terminal.first_screen import fault_totals, some_of
 from quorumquake.reports.upgrade.words import steps_in, upgrade_words
 from quorumquake.reports.words.faults import has_other_length, outage_faults, untabled_outage, write_outage_words
 from quorumquake.reports.words.model_table import boundary, boundary_words, promised, read_levels, scope_words
@@ -41,7 +41,7 @@ def load_facts(results: Results, seen: Overview, folder: RunFolder, *, details: 
     yield Fact("operations", f"{seen.operations:,} in {length(seen.duration_ns)}: {outcomes}")
     yield from facts(dict(zip(("epochs", "old data"), epoch_lines(results), strict=False)), Level.DETAILS)
     verified = Counter(fault.kind for fault in seen.faults if fault.verified)
-    totals = fault_totals(verified, len(seen.faults) - verified.total())
+    totals = verified_faults(verified, len(seen.faults) - verified.total())
     yield Fact("faults", totals if seen.faults and not details else fault_counts(seen.faults))
     yield from facts({"requests": request_counts(results), "modes": modes_used(results)}, Level.DETAILS)
     yield Fact(STORM, results.details_of(STORM).get(MEASURED, ""))
@@ -66,7 +66,7 @@ def service_facts(results: Results, seen: Overview) -> Iterator[Fact]:
     yield Fact("recovery", _recovery_words(seen), level=Level.DETAILS)
     if results.reach:
         events = [event_count(row, times) for row in ROWS if (times := results.reach.counts.get(row))]
-        yield Fact("reached", some_of(events), is_optional=True)
+        yield Fact("reached", first_names(events), is_optional=True)
     for advisory in results.advisories():
         level = Level.DETAILS if advisory.why_unjudged else Level.SCREEN
         yield Fact(advisory.check, advisory.totals, is_optional=True, level=level)
@@ -85,8 +85,8 @@ def _recovery_words(seen: Overview) -> str:
 def scope_facts(results: Results, untested: Sequence[str]) -> Iterator[Fact]:
     """Yield in short what a valid verdict promises, and what it says nothing about."""
     apart = ", apart from the lost transfers" if results.lost_in_disaster() else ""
-    yield Fact("holds", some_of(boundary(results.models).get("holds", []), after=apart))
-    yield Fact("not tested", some_of(results.left_out or (), after=", for lack of time; raise --time-limit"))
+    yield Fact("holds", first_names(boundary(results.models).get("holds", []), after=apart))
+    yield Fact("not tested", first_names(results.left_out or (), after=", for lack of time; raise --time-limit"))
     yield from (Fact("not tested", phrase) for phrase in untested)
     if selects := Selects.of(results):
         yield Fact("not tested", selects.untested())

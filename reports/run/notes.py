@@ -14,12 +14,12 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.findings import known_notes
+from quorumquake.reports.document.lists import first_names
 from quorumquake.reports.document.model import Note
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.summary import leads, story_entries
-from quorumquake.reports.terminal.first_screen import some_of
 from quorumquake.reports.upgrade.words import anomaly_words
 from quorumquake.reports.words.advice import advice_on
 from quorumquake.reports.words.advisory import reported_notice
@@ -85,7 +85,7 @@ def finding_notes(results: Results) -> Iterator[Note]:
         yield Note(label, f"{number:,} {name}; this {match.brief}")
         matched[name] += number
     others = [f"{total - matched[name]:,} {name}" for name, total in results.counts().items() if total > matched[name]]
-    yield Note(label, some_of(others, "also " if recognised else ""))
+    yield Note(label, first_names(others, "also " if recognised else ""))
     yield from (Note("reported", reported_notice(finding, results), lines=2) for finding in results.only_reported())
     yield from known_notes([entry for entry in entries_of([results.known]) if not entry.problem()])
 

@@ -9,7 +9,7 @@ from quorumquake.harness.core.verdict import Doubt
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.campaigns.trial import RunWarning
-from quorumquake.reports.terminal.first_screen import some_of
+from quorumquake.reports.document.lists import first_names_text
 from quorumquake.reports.words.faults import earlier_outage_words
 from quorumquake.reports.words.verdicts import describe_equal, exits_in
 
@@ -23,7 +23,7 @@ def warnings_of(results: Results) -> Iterator[RunWarning]:
     for warning in results.warnings:
         yield RunWarning("warning", warning)
     if never := results.details_of(Coverage.name).get(NEVER_VERIFIED):
-        yield RunWarning("warning", some_of(never, "no fault was verified of "))
+        yield RunWarning("warning", first_names_text(never, "no fault was verified of "))
     if results.valid is not False:
         yield from _exits(results)
     for verdict in results.verdicts:
