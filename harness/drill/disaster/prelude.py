@@ -22,15 +22,18 @@ STATE_S: Final = 180.0  # the default wait for a state; PD's own timers need up 
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks
 _AHEAD_S: Final = 45  # longer than a new PD needs to start, and less than TiKV's max-ts-drift-allowance
 _REGIONS: Final = 4  # that one step changes
-_LINK_WORDS: Final = frozendict(
-    up="The link was up", uneven="One store had no link", lag="The stores were apart", cut="The link was down"
-)
+_LINK_WORDS: Final = frozendict({
+    "up": "The link was up",
+    "uneven": "One store had no link",
+    "lag": "The stores were apart",
+    "cut": "The link was down",
+})
 # For each change of regions: its kind of fault, its plan without the key, and its noun.
-_CHANGES: Final = frozendict(
-    split=(Split.kind, {"behind": True}, "split"),  # a region begins at each key of the workload already
-    merge=(Merge.kind, {}, "merge"),
-    members=(RegionTransfer.kind, {}, "replica move"),
-)
+_CHANGES: Final = frozendict({
+    "split": (Split.kind, {"behind": True}, "split"),  # a region begins at each key of the workload already
+    "merge": (Merge.kind, {}, "merge"),
+    "members": (RegionTransfer.kind, {}, "replica move"),
+})
 
 
 class Prelude:
@@ -86,7 +89,8 @@ class Prelude:
             return "No payment came"
         if action == "ahead":
             return await self._set_clock_ahead()
-        keys = self._draw.shuffle(range(len(self._keys)))[:_REGIONS]
+        # The first region comes last: PD may refuse to merge it into its neighbour, which is not the workload's.
+        keys = [*self._draw.shuffle(range(1, len(self._keys))), 0][:_REGIONS]
         if action == "members" and self._states:  # two sites have no spare store
             accepted = [await self._demote_far_voter(self._keys[key]) for key in keys]
             return f"PD accepted {count(sum(accepted), 'change of members', 'changes of members')}"
