@@ -31,7 +31,6 @@ SETS: Final = frozendict({
     DEEP: "the faults that --deep plans: all, and in Docker also "
     + ", ".join(row.name for row in TABLE if row.in_deep),
 })
-CONNECTION_CUT: Final = "connection-cut"
 FAILPOINTS: Final = "failpoints"
 RAFT: Final = "raft"
 CHURN: Final = "churn"

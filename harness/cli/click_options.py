@@ -176,10 +176,10 @@ def _click_option(option: Option) -> Callable[..., Any]:
     )
 
 
-def path_option(name: str, help_: str, group: Group = Group.GENERAL, metavar: str = "FILE") -> Callable[..., Any]:
+def path_option(name: str, help_: str, metavar: str = "FILE") -> Callable[..., Any]:
     """Return a decorator that adds an option whose value is a ``Path``. TOML files have no key for such an option."""
     path = click.Path(path_type=Path)
-    return click.option(name, cls=GroupedOption, heading=group, metavar=metavar, type=path, help=help_)
+    return click.option(name, cls=GroupedOption, heading=Group.GENERAL, metavar=metavar, type=path, help=help_)
 
 
 def output_file_option(name: str, kind: OutputKind, help_: str, group: Group = Group.GENERAL) -> Callable[..., Any]:

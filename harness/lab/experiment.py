@@ -24,9 +24,9 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.steps import REST_NS
 
 
-def sentence(outcome: Literal["done", "refused", "confirm", "failed"], text: str, fault: int | None = None) -> Answer:
+def sentence(outcome: Literal["done", "refused", "confirm", "failed"], text: str) -> Answer:
     """Return an answer whose text ends as a sentence. It may begin with a name, so its first letter stays."""
-    return Answer(outcome, text if text.endswith((".", "?")) else f"{text}.", fault)
+    return Answer(outcome, text if text.endswith((".", "?")) else f"{text}.")
 
 
 @dataclass

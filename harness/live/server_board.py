@@ -12,7 +12,7 @@ import psutil
 from msgspec.structs import replace
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.text import abridged, printable
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.live import PROGRESS, EndedRun, Progress, Snapshot, View
@@ -144,8 +144,7 @@ class Board:
         if not limits:
             return verdict_of(code)
         has_anomaly = any(row.verdict == "invalid" for path, row in self._rows.items() if path in self._ended)
-        more = [f"and {len(limits) - _MOST_LIMITS} more"] if limits[_MOST_LIMITS:] else []
-        words = "; ".join([*(limit.rstrip(".") for limit in limits[:_MOST_LIMITS]), *more])
+        words = "; ".join(abridged([limit.rstrip(".") for limit in limits], _MOST_LIMITS, "and "))
         broken = f"broken limits ({words})" if limits[1:] else f"a broken limit ({words})"
         return f"an anomaly, and {broken}" if has_anomaly else broken
 

@@ -2,13 +2,12 @@
 
 import contextlib
 from collections.abc import Iterable, Iterator
-from itertools import islice
 from typing import Final, NamedTuple
 
 import msgspec
 
 from quorumquake.harness.core.record import Folder, UnusableRecord
-from quorumquake.harness.core.text import listed, printable
+from quorumquake.harness.core.text import abridged, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.series import LEAST_IDLE, PD_LEADER, SERIES, UP, Sample, Server
 from quorumquake.reports.document.model import Note
@@ -111,9 +110,8 @@ def series_notes(series: Series) -> list[Note]:
         if (found := [view for view in views if view.value.startswith(EVICTED)])
     }
     if evicted:
-        named = [f"{store} ({_period(spans)})" for store, spans in islice(evicted.items(), _NAMED_EVICTIONS)]
-        more = [f"{len(evicted) - len(named)} more"] if len(evicted) > len(named) else []
-        notes.append(Note("eviction", f"PD kept leaders away from {listed(named + more)}, which it considered slow."))
+        named = abridged([f"{store} ({_period(spans)})" for store, spans in evicted.items()], _NAMED_EVICTIONS)
+        notes.append(Note("eviction", f"PD kept leaders away from {listed(named)}, which it considered slow."))
     overloads = series.overloads()
     longest = max(overloads, key=lambda span: span.end - span.begin, default=None)
     if longest and longest.end - longest.begin >= _LONG_OVERLOAD_NS:

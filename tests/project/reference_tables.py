@@ -32,7 +32,7 @@ from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.guarantees.promises import GUARANTEES
 from quorumquake.harness.records.shipped import Component, Harm, ShippedFinding, shipped_findings
 from quorumquake.harness.system.memory import GB
-from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
+from quorumquake.nemesis.registry import NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
@@ -159,8 +159,8 @@ def faults() -> str:
         f"`{name}`{f' ({code(each.kinds)})' if each.kinds != (name,) else ''}: {each.summary}."
         for name, each in NEMESES.items()
     ]
-    in_all = code(name for name, each in NEMESES.items() if each.in_all and name != CONNECTION_CUT)
-    return items(lines) + "\n" + wrapped(f"The set `all` has {in_all}, and on SQL also `{CONNECTION_CUT}`.")
+    in_all = code(name for name, each in NEMESES.items() if each.in_all and name != "connection-cut")
+    return items(lines) + "\n" + wrapped(f"The set `all` has {in_all}, and on SQL also `connection-cut`.")
 
 
 def workloads() -> str:

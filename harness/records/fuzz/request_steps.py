@@ -86,7 +86,6 @@ KINDS: Final = frozenset({*FLAGS_OF_CALL, *(flag for flags in FLAGS_OF_CALL.valu
 # The calls in whose steps ``of`` is a number of keys or versions. In all others, it names a client.
 COUNTED: Final = frozenset({"scan", "scan-lock", "lock", "write", "versions", "raw-scan"})
 BASIC: Final = frozenset({"begin", "write", "prewrite", "commit", "get", "set"})  # --without cannot remove these
-NEVER_DRAWN: Final = frozenset({"overdue", "unforgiving"})  # these show known bugs
 COMPUTED: Final = frozenset({"async", "one-phase"})  # the commits whose timestamp the store computes from its max_ts
 ALONE: Final = frozenset({"safe-point", "restart"})  # these would disturb the programs that have begun
 
