@@ -77,11 +77,8 @@ def keep_no_data(folder: RunFolder, reason: str) -> None:
         folder.write_json(folder.data_index, KeptData(why_not=reason))
 
 
-def describe_kept_data(folder: RunFolder, shown_as: str = "RUN") -> str:
-    """Return how to start a cluster from a run's data, or why it has none; empty if the run does not say.
-
-    ``shown_as`` stands for the run folder in the command.
-    """
+def describe_kept_data(folder: RunFolder) -> str:
+    """Return how to start a cluster from a run's data, or why it has none; empty if the run does not say."""
     try:
         kept = read_kept_data(folder)
     except UsageError:
@@ -90,5 +87,5 @@ def describe_kept_data(folder: RunFolder, shown_as: str = "RUN") -> str:
         return ""
     if kept.why_not:
         return escaped(f"The servers' data was not kept: {kept.why_not}.")
-    command = escaped(kept.restore_command(shown_as))
+    command = escaped(kept.restore_command("RUN"))
     return f"The servers' data was kept ({amount(max(kept.size, MB))}). To start a cluster from a copy: {command}"
