@@ -86,7 +86,9 @@ export function showCosts(costs, isLab) {
 
 /** @param {Live.Snapshot} snapshot @param {Live.View} view */
 export function showFacts({ checked_until, why_check_ended, totals, pd, too_little }, { result, takes_orders }) {
-  const rest = why_check_ended ? `the live check has ended, because ${why_check_ended}` : "the verdict comes at the end";
+  const rest = why_check_ended
+    ? `the live check has ended, because ${why_check_ended}`
+    : "the verdict comes at the end";
   const checked = checked_until === null ? "only at the end" : `up to ${clock(checked_until)}; ${rest}`;
   const [ok, failed, info] = ["ok", "failed", "info"].map((name) => (totals[name] ?? 0).toLocaleString("en"));
   const addresses = pd.flatMap((address, place) => (place ? [",", element("wbr", ""), address] : [address]));
