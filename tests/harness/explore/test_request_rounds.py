@@ -112,6 +112,6 @@ def test_a_finding_repeats_on_the_cluster_of_its_round(tmp_path, monkeypatch):
     summary = search_in_memory(SORT, tmp_path, 3)
     [finding] = summary.findings
     assert (summary.exit_code, finding.rounds) == (ExitCode.ANOMALY, [2])
-    assert SINGLE_REQUESTS in rounds_text(summary).partition("tested")[2]
+    assert SINGLE_REQUESTS in rounds_text(summary).partition("\nload:")[2].partition("\n")[0]
     assert invoke(shlex.split(finding.repeat)[1:]) == ExitCode.ANOMALY
     assert specs[0].docker == specs[1].docker
