@@ -79,19 +79,21 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
 VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
 
-_OF_RUN: Final = {name: option for name, option in RUN.items() if name not in RESERVED}
-_CREDENTIALS_OF_RUN: Final = {name: option.with_default("that of the run") for name, option in CREDENTIALS.items()}
-_TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
-_OF_RELEASE: Final = {
+_OF_RUN: Final = frozendict({name: option for name, option in RUN.items() if name not in RESERVED})
+_CREDENTIALS_OF_RUN: Final = frozendict({
+    name: option.with_default("that of the run") for name, option in CREDENTIALS.items()
+})
+_TRACES_OF_RUN: Final = frozendict({"trace-url": RUN["trace-url"].with_default("that of the run")})
+_OF_RELEASE: Final = frozendict({
     name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image", "subnet", "debug-info")
-}
-_REAL_CLUSTER: Final = {
+})
+_REAL_CLUSTER: Final = frozendict({
     "cluster": replace(
         RUN["cluster"],
         type=RUN["cluster"].type._replace(metavar="docker[:NAME]|pd://HOST:PORT"),
         help="The cluster: in Docker, or running at pd://. [default: docker]",
     )
-}
+})
 _REPEATS: Final = whole_number(1, 10_000)
 _JUNIT = output_file_option("--junit", JUNIT, "Write the outcomes as JUnit XML.", Group.OUTPUT)
 _MARKDOWN = output_file_option(

@@ -47,7 +47,7 @@ from quorumquake.harness.config.options import (
 )
 
 MOST_REPEATS: Final = 100  # of a drill
-GUARDS: Final = {"raw-cluster": RUN["raw-cluster"]}
+GUARDS: Final = frozendict({"raw-cluster": RUN["raw-cluster"]})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -237,11 +237,16 @@ class DriverTestOptions(Output):
 DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 DRILL: Final = options_of(DrillOptions)
-OF_DISASTERS: Final = {name: RUN[name] for name in ("link-down", "prelude", "flashback", "short-timers")}
-LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload", "two-sites")} | OF_DISASTERS
+OF_DISASTERS: Final = frozendict({name: RUN[name] for name in ("link-down", "prelude", "flashback", "short-timers")})
+LOAD_OF_DRILL: Final = (
+    frozendict({name: RUN[name] for name in ("payments", "failure-time", "preload", "two-sites")}) | OF_DISASTERS
+)
 # The options that can change the figures of a drill, which ``compare`` names, and all that its runs take.
 SHAPING_A_DRILL: Final = (
-    {name: RUN[name] for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")}
+    frozendict({
+        name: RUN[name]
+        for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")
+    })
     | {name: RUN[name] for name in ("upgrade-to", "bug", "concurrency", "locks", "commit", "keyspace")}
     | {name: RUN[name] for name in ("read-from", "staleness")}
     | LOAD_OF_DRILL
@@ -259,23 +264,23 @@ OF_DRILLS_RUNS: Final = (
     | KUBERNETES
 )
 PAGE: Final = options_of(PageOptions)
-WATCH: Final = {name: PAGE[name] for name in ("watch", "port")}
+WATCH: Final = frozendict({name: PAGE[name] for name in ("watch", "port")})
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 FUZZ: Final = options_of(FuzzOptions)
-OF_LOCKSTEP: Final = {name: FUZZ[name] for name in ("against", "changes")}
-JOBS: Final = {
+OF_LOCKSTEP: Final = frozendict({name: FUZZ[name] for name in ("against", "changes")})
+JOBS: Final = frozendict({
     "jobs": replace(
         EXPLORE["jobs"], help="Runs side by side in Docker; auto: as many as cores and memory allow. [default: 1]"
     )
-}
-OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules")}
+})
+OF_RULES: Final = frozendict({name: RUN[name] for name in ("record-messages", "broken-rules")})
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = (
-    {
+    frozendict({
         name: RUN[name]
         for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
-    }
+    })
     | {name: option for name, option in SEARCHED.items() if option.needs == DOCKER}
     | OF_RULES
     | OF_LOCKSTEP
@@ -291,27 +296,27 @@ FIXED_IN_ROUNDS: Final = (
     }
 )
 DRAWN_IN_SIMULATION: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
-FIXED_IN_SIMULATION: Final = {name: RUN[name] for name in ("nemesis", *DRAWN_IN_SIMULATION, "bug", "workload-opt")} | {
-    name: option for name, option in SEARCHED.items() if name not in ONLY_IN_ROUNDS
-}
+FIXED_IN_SIMULATION: Final = frozendict({
+    name: RUN[name] for name in ("nemesis", *DRAWN_IN_SIMULATION, "bug", "workload-opt")
+}) | {name: option for name, option in SEARCHED.items() if name not in ONLY_IN_ROUNDS}
 SHRINK: Final = options_of(ShrinkOptions)
 ONLY_FOR_REAL_RUNS: Final = (
     SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
 )
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
-FIXED_IN_FUZZ: Final = {
+FIXED_IN_FUZZ: Final = frozendict({
     **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
     **{name: RUN[name] for name in ("nemesis", "broken-rules")},
     **{name: FUZZ[name] for name in ("with", "without", "extremes", "change-feed", "requests", "against", "changes")},
     **SERVERS,
-}
+})
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 BINARIES: Final = options_of(BinaryOptions)
 CHECK: Final = options_of(CheckOptions) | {
     name: replace(each.with_default("as in the run"), group=Group.GENERAL) for name, each in ADVISORY.items()
 }
 HISTORY: Final = options_of(HistoryOptions)
-OF_TABLES: Final = {"columns": HISTORY["columns"]}
+OF_TABLES: Final = frozendict({"columns": HISTORY["columns"]})
 
 
 def output_of(given: Mapping[str, Any]) -> DetailedOutput:

@@ -445,28 +445,36 @@ class Output:
     format: str = output_option("text", choice("text", "json"), "Format of the result.")
 
 
-_DECLARED: Final = {name: option for group in _GROUPS for name, option in options_of(group).items()}
-RUN: Final = {name: option for name, option in options_of(RunOptions).items() if name not in _DECLARED} | _DECLARED
-SEARCHED: Final = {name: RUN[name] for declaration in CAPABILITIES.values() for name in declaration.searched}
+_DECLARED: Final = frozendict({name: option for group in _GROUPS for name, option in options_of(group).items()})
+RUN: Final = (
+    frozendict({name: option for name, option in options_of(RunOptions).items() if name not in _DECLARED}) | _DECLARED
+)
+SEARCHED: Final = frozendict({
+    name: RUN[name] for declaration in CAPABILITIES.values() for name in declaration.searched
+})
 RESERVED: Final = tuple(name for declaration in CAPABILITIES.values() for name in declaration.reserved)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
-ADVISORY: Final = {name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL}
-OUT: Final = {"out": RUN["out"]}
-LABELS: Final = {name: RUN[name] for name in ("name", "note")}  # they change nothing in a run
-KEPT_DATA: Final = {"no-keep-data": RUN["no-keep-data"]}
-CREDENTIALS: Final = {name: RUN[name] for name in ("target", "mapping", "workload-opt")}  # a run stores only a part
-TRACES: Final = {"trace-url": RUN["trace-url"]}
-HOSTS: Final = {"hosts": RUN["hosts"]}
+ADVISORY: Final = frozendict({name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL})
+OUT: Final = frozendict({"out": RUN["out"]})
+LABELS: Final = frozendict({name: RUN[name] for name in ("name", "note")})  # they change nothing in a run
+KEPT_DATA: Final = frozendict({"no-keep-data": RUN["no-keep-data"]})
+CREDENTIALS: Final = frozendict({  # a run stores only a part
+    name: RUN[name] for name in ("target", "mapping", "workload-opt")
+})
+TRACES: Final = frozendict({"trace-url": RUN["trace-url"]})
+HOSTS: Final = frozendict({"hosts": RUN["hosts"]})
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
-CLIENT: Final = {name: RUN[name] for name in ("client", "client-source", "driver")}  # together they choose the library
+CLIENT: Final = frozendict({  # together they choose the library
+    name: RUN[name] for name in ("client", "client-source", "driver")
+})
 # The options that start a program or a build, each with the placeholder that it has if it comes from a file.
-RUNNING_CODE: Final = {name: RUN[name].type.metavar for name in ("client-source", "driver")}
-KUBERNETES: Final = {name: RUN[name] for name in ("context", "image")}
-KNOWN: Final = {"known": RUN["known"]}
-CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
-ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}
-IN_FILE: Final = {**RUN, **SERVERS, **OUTPUT}
+RUNNING_CODE: Final = frozendict({name: RUN[name].type.metavar for name in ("client-source", "driver")})
+KUBERNETES: Final = frozendict({name: RUN[name] for name in ("context", "image")})
+KNOWN: Final = frozendict({"known": RUN["known"]})
+CERTIFICATES: Final = frozendict({name: RUN[name] for name in ("cacert", "cert", "key")})
+ACCESS: Final = frozendict({**CERTIFICATES, "keyspace": RUN["keyspace"]})
+IN_FILE: Final = frozendict({**RUN, **SERVERS, **OUTPUT})
 
 
 def without_programs(from_file: Mapping[str, Any]) -> dict[str, Any]:

@@ -28,10 +28,10 @@ from quorumquake.reports.statistics.rank_test import can_differ
 _OWN_LENGTH: Final = ("rolling-restart", "upgrade")  # these last as long as the servers need
 _SAME_LENGTH: Final = 0.15  # the share by which the measured lengths of a fault may differ
 _FIRST_TO_LAST: Final[tuple[Judgement, ...]] = ("worse", "better", "more-repeats", "unknown", "equal", "not-judged")
-_OBSTACLES: Final = {
+_OBSTACLES: Final = frozendict({
     "censored": "service did not always return while the fault lasted; try more repeats, or a longer --failure-time",
     "inexact": "the times are too inexact; more --payments make them more exact",
-}
+})
 
 
 def _timed_columns() -> list[str]:

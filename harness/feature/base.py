@@ -25,7 +25,7 @@ from quorumquake.harness.feature.rare_hooks import FollowsAnomalies
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 
-if TYPE_CHECKING:  # a client process needs none of these
+if TYPE_CHECKING:  # a client process needs none of these, and ``dataclass`` would resolve lazy imports
     from quorumquake.cluster.api.drill import Watch
     from quorumquake.nemesis.client import NemesisClient
     from quorumquake.nemesis.schedule import Schedule

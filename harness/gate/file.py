@@ -11,7 +11,11 @@ from quorumquake.harness.core.errors import UsageError, unknown_name
 
 UNNAMED_FAULTS: Final = ("all",)  # the default of ``nemesis``; code compares it by identity
 USUAL_SEEDS: Final = "1-3"
-_OWN_KEYS: Final = {"nemesis": "nemesis", "seed": "seeds", "version": "versions"}  # by the options that they set
+_OWN_KEYS: Final = frozendict({  # by the options that they set
+    "nemesis": "nemesis",
+    "seed": "seeds",
+    "version": "versions",
+})
 
 
 class GateFile(msgspec.Struct, forbid_unknown_fields=True):

@@ -26,13 +26,13 @@ from quorumquake.reports.statistics.measures import (
 from quorumquake.reports.words.reach import row_name
 
 _RECOVERY: Final = "recovery"  # a run may have nothing to recover from, so one run of each release must measure it
-_UNMEASURED: Final = {  # why a run may lack any other measure
+_UNMEASURED: Final = frozendict({  # why a run may lack any other measure
     **dict.fromkeys((*PERCENTILES, "unavailable", THROUGHPUT, UNANSWERED), "the history has no operations to measure"),
     **dict.fromkeys((*READ_LATENCIES, STALENESS), "no such read was measured; see --read-from and --zones"),
     **{name: why for declaration in CAPABILITIES.values() for name, why in declaration.measures.items()},
     WRITES_DOWN: "the history names no keys that were written to TiKV",
-}
-_OTHER_UNITS: Final[Mapping[str, Unit]] = {THROUGHPUT: "rate", UNANSWERED: "share"}
+})
+_OTHER_UNITS: Final[Mapping[str, Unit]] = frozendict({THROUGHPUT: "rate", UNANSWERED: "share"})
 
 
 class _Judged(NamedTuple):
@@ -46,9 +46,9 @@ class _Judged(NamedTuple):
 class GateLimit(Limit):
     """A limit for a measure of a run."""
 
-    UNITS: ClassVar[Mapping[str, Unit]] = {
+    UNITS: ClassVar[Mapping[str, Unit]] = frozendict({
         name: _OTHER_UNITS.get(name, "seconds") for name in (*_UNMEASURED, _RECOVERY)
-    }
+    })
     EXAMPLE = "p99 < 200ms"
 
     @classmethod

@@ -22,14 +22,14 @@ from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.terminal.console import say
 
-_KEYS: Final = {
+_KEYS: Final = frozendict({
     **{name: RUN[name] for name in ("time-limit", "keyspace")},
     **{name: FUZZ[name] for name in ("changes", "with", "without")},
     "kv": SERVERS["kv"],
-}
+})
 # With small limits, a store refuses requests or splits regions by itself. Only faults need disks.
 _OF_RUNS: Final = {*SERVERS, "cluster", "keyspace", "known", "only-new"} - {"small-limits", "disks"}
-_SMALLEST: Final = {"pd": 1, "kv": 1}
+_SMALLEST: Final = frozendict({"pd": 1, "kv": 1})
 _TIME_LIMIT_S: Final = 600.0
 
 

@@ -8,7 +8,9 @@ from quorumquake.nemesis.fault import Wording
 from quorumquake.workloads.escrow import CoordinatorCrashed
 
 # Faults that a workload causes itself, on any cluster, by the error with which its history records them.
-WORKLOAD_FAULTS: Final[dict[str, Wording]] = {CoordinatorCrashed.word: ("crashed coordinator", "crashed coordinators")}
+WORKLOAD_FAULTS: Final[frozendict[str, Wording]] = frozendict({
+    CoordinatorCrashed.word: ("crashed coordinator", "crashed coordinators")
+})
 
 
 class Guarantee(msgspec.Struct, frozen=True):

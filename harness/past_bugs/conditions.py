@@ -40,9 +40,9 @@ def _target_outlives_source(faults: Sequence[InjectedFault], _writes: Sequence[i
     return "One store led both regions of the merge." if held_target.targets == merge.targets else ""
 
 
-CONDITIONS: Final[Mapping[str, Condition]] = {
+CONDITIONS: Final[Mapping[str, Condition]] = frozendict({
     "tikv-11396": _large_backlog,
     "tikv-12618": _old_leader_is_killed,
     "tikv-12663": _lagging_region_merges,
     "tikv-18129": _target_outlives_source,
-}
+})

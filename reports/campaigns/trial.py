@@ -14,20 +14,20 @@ from quorumquake.harness.records.reach import Reach
 from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports.statistics.measures import Basis
 
-_VERDICTS: Final[Mapping[int, str]] = {
+_VERDICTS: Final[Mapping[int, str]] = frozendict({
     ExitCode.VALID: "valid",
     ExitCode.ANOMALY: "anomaly",
     ExitCode.UNKNOWN: "unknown",
     ExitCode.INTERRUPTED: "interrupted",
-}
-_COUNTED: Final = {  # the words that follow the number of trials with each verdict
+})
+_COUNTED: Final = frozendict({  # the words that follow the number of trials with each verdict
     "anomaly": "with an anomaly",
     "broken limit": "with a broken limit",
     "failed": "with an error",
     "unknown": "unknown",
     "interrupted": "interrupted",
     "valid": "valid",
-}
+})
 _NAMED: Final = 2  # anomalies in a headline
 
 

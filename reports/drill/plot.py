@@ -13,7 +13,7 @@ from quorumquake.reports.figures import plots
 _WIDTH: Final = 5.0  # inches; it fits a phone, and half a page
 _PER_LETTER: Final = 0.016  # of the width
 _THINNEST: Final = 0.005  # of the width, for a fault that takes an instant
-_DECADES: Final = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10 s", 100: "100 s"}
+_DECADES: Final = frozendict({0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10 s", 100: "100 s"})
 
 
 def row_plot(name: str, row: Row) -> Markup:
