@@ -6,7 +6,7 @@ separate transaction that read one snapshot at some time during the transfer, an
 """
 
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -40,10 +40,11 @@ def separate_reads(facts: BankFacts) -> BankFacts:
         return facts
     own = np.array([half.txn for half in facts.half], np.int32)
     count = len(facts.txns.id)
-    txns = facts.txns._replace(**{
+    longer: dict[str, Any] = {
         name: np.append(getattr(facts.txns, name), getattr(facts.txns, name)[own])
         for name in ("invocation", "completion", "status", "f", "id")
-    })
+    }
+    txns = facts.txns._replace(**longer)
     twin = np.arange(count, count + len(own), dtype=np.int32)
     at = np.flatnonzero(np.isin(facts.read_txn, own))
     order = np.argsort(own)

@@ -33,7 +33,7 @@ def outcomes(history: History) -> dict[str, bool | None]:
 
 def answers(op: Op) -> Sequence[int]:
     """Return the statuses of the answers to a transfer, 0 for none, given its completion."""
-    requests = (op.ext or {}).get("requests", ())
+    requests = (op.ext or {}).get("requests", [])
     return [status for _, _, status, line in requests if line == requests[0][3]]
 
 

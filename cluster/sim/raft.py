@@ -330,7 +330,7 @@ class Raft:
             self.log.compact(flushed - self.config.compact_after)
 
 
-_HANDLERS: frozendict[type, Callable[[Raft, Any], object]] = frozendict({
+_HANDLERS = frozendict[type, Callable[[Raft, Any], object]]({
     AppendEntries: on_append,
     Heartbeat: on_heartbeat,
     InstallSnapshot: on_snapshot,

@@ -35,7 +35,7 @@ class WithBackups(DeepRun):
         del plan, nemeses
         if not leaves_load_open(sample.given):
             return Offer()
-        reason = self.why_not_planned(replace(sample, recipe=Recipe(BANK, 0, (StorageFault.kind,), _ON)))
+        reason = self.why_not_planned(replace(sample, recipe=Recipe(BANK, 0, (StorageFault.kind,), {**_ON})))
         return Offer(notes=(f"no round has backups: {reason}",)) if reason else Offer((_BACKUPS,))
 
     def nemeses_for_all(self, spec: RunSpec) -> tuple[str, ...]:

@@ -137,7 +137,9 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     require_names("kind of step", options.without, optional)
     require_names("kind of step that depends on the version", options.vouched, newer)
     defaults = _DEFAULTS | (_LANES | ({} if typed.get("topology") else _SMALLEST) if options.requests else {})
-    given: dict[str, Any] = defaults | {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
+    given: dict[str, Any] = {**defaults} | {
+        name: value for name, value in typed.items() if name in RUN or name in SERVERS
+    }
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
     nemeses = tuple(typed.get("nemesis", ()))

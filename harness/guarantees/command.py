@@ -157,7 +157,7 @@ def _named(chosen: Mapping[str, Guarantee], typed: Mapping[str, Any]) -> set[str
     Raises:
         UsageError: none of the chosen promises would use such an option.
     """
-    named = set(typed.get("only", ()))
+    named: set[str] = set(typed.get("only", ()))
     bug = typed.get("bug", "")
     workloads = {name for guarantee in chosen.values() for name, _ in guarantee.workloads}
     users = {"max-recovery": {"recovery"}} if "max-recovery" in typed else {}

@@ -63,7 +63,7 @@ class Storms(DeepRun):
         """Draw the clients' options and the faults of whole stores. The seed of the run decides its programs."""
         seed = turn.stream.below(2**32)
         drawn, _ = OpenChoices(STORM, turn.given, beyond_driver(turn.given)).draw(turn.stream, None)
-        fixed: dict[str, Any] = _LIGHT | {"replicas": _REPLICAS[turn.drawn % len(_REPLICAS)]}
+        fixed: dict[str, Any] = {**_LIGHT, "replicas": _REPLICAS[turn.drawn % len(_REPLICAS)]}
         options = {name: fixed.get(name, value) for name, value in drawn.items()}
         return Recipe(STORM, seed, _draw_nemeses(turn), options | {"record-messages": True}, theme=_THEME)
 

@@ -12,7 +12,7 @@ from quorumquake.harness.core.text import printable
 
 _TAG: Final = "tag:yaml.org,2002:"
 _FALSE_SPACES: Final = frozendict({"\t": "the tabs", "\xa0": "the non-breaking spaces"})
-_NOUNS: Final = frozendict({dict: "a map", list: "a list", str: "text", int: "a whole number"})
+_NOUNS: Final[frozendict[type, str]] = frozendict({dict: "a map", list: "a list", str: "text", int: "a whole number"})
 
 
 class _KubernetesLoader(yaml.SafeLoader):

@@ -36,7 +36,7 @@ _KEYWORD, _INTEGER, _CLOSE, _OPEN, _STRING, _TAG, _CHARACTER, _OTHER = range(1, 
 _CLOSING: Final = frozendict({b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"})
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|[0-7]{1,3}|.)", re.DOTALL)
 _ESCAPES: Final = frozendict({"t": "\t", "r": "\r", "n": "\n", "b": "\b", "f": "\f", "\\": "\\", '"': '"'})
-_CHARACTERS: Final = frozendict(
+_CHARACTERS: Final[frozendict[str, str]] = frozendict(
     zip(("newline", "return", "space", "tab", "backspace", "formfeed"), "\n\r \t\b\f", strict=True)
 )
 _HALF: Final = re.compile("[\ud800-\udfff]")

@@ -50,9 +50,11 @@ _EITHER: Final = frozendict({
     **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when", "t", "clock"), _INSTANT),
 })
 # What ``--columns`` takes besides names of fields and of operations.
-SETTINGS: Final = frozendict({"order": ("times", "rows"), "missing": ("fail", "absent"), "unclear": ("info", "ok"),
-                   "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
-                   "sums": ("ignored",), "written": ("invocation", "completion")})  # fmt: skip
+SETTINGS: Final[frozendict[str, tuple[str, ...]]] = frozendict({
+    "order": ("times", "rows"), "missing": ("fail", "absent"), "unclear": ("info", "ok"),
+    "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
+    "sums": ("ignored",), "written": ("invocation", "completion"),
+})  # fmt: skip
 _UNITS: Final = frozendict({
     "s": "s sec secs second seconds",
     "ms": "ms msec msecs milli millis millisecond milliseconds",

@@ -50,7 +50,7 @@ class Programs(Sort):
 
     def options(self, order: RoundOrder) -> dict[str, Any]:
         """Return the options of ``fuzz``, without its folder."""
-        return _OPTIONS | options_of_round(order) | {"without": (*_LEFT_OUT_STEPS, *order.recipe.without)}
+        return {**_OPTIONS, **options_of_round(order), "without": (*_LEFT_OUT_STEPS, *order.recipe.without)}
 
     def run(self, order: RoundOrder, scratch: str) -> Round:
         """Carry out ``fuzz`` on a new cluster."""
