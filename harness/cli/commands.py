@@ -112,10 +112,10 @@ def run(
         dry_run: whether to print only the fault schedule.
         seeds: run the test once with each of these seeds.
         repeat: run the test this many times.
-        junit: where to write the outcomes of several runs as JUnit XML.
+        junit: where to write the outcomes as JUnit XML.
         scenario: the scenario file to run instead of a workload.
         save_scenario: where to save the run as a scenario.
-        markdown: where to write the summary of several runs as Markdown.
+        markdown: where to write the summary as Markdown.
         jobs: how many of several runs in Docker go side by side.
 
     Raises:
@@ -135,14 +135,12 @@ def run(
             seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
             options = {**file, **typed, "jobs": jobs}
             return run_suite(lambda: many_runs(spec, seeded, repeat or 1), options, junit, markdown)
-        if junit or markdown:
-            raise UsageError(f"--{'junit' if junit else 'markdown'} needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
         command = spec.command_line() if scenario is None else command_text("run", "--scenario", scenario)
         print_plan(plan, command, output.format, save_scenario)
         return ExitCode.VALID
-    finished = run_and_print(plan, output)
+    finished = run_and_print(plan, output, junit, markdown)
     code = finished.code
     if save_scenario:
         code = try_writing(lambda: _save(save_scenario, scenario_of(plan.spec, plan.schedule, finished.results)), code)

@@ -28,6 +28,7 @@ from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
 from quorumquake.harness.stored.own_code import UnnamedWorkload
 from quorumquake.harness.stored.records import lost_records
+from quorumquake.reports.document.model import Document
 from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
 from quorumquake.reports.run.document import run_document
@@ -166,9 +167,26 @@ def run_output(
     report = folder.report if folder.report.exists() and not is_report_stale else None
     if output.format == "json":
         return results_json(results, target, run=folder.path, report=report)
+    document = document_of_run(
+        results, history, output, folder, spec=spec, untested=untested, is_report_stale=is_report_stale
+    )
+    return screen_text(document, details=output.details)
+
+
+def document_of_run(
+    results: Results,
+    history: History,
+    output: DetailedOutput,
+    folder: RunFolder,
+    *,
+    spec: RunSpec | None = None,
+    untested: Sequence[str] = (),
+    is_report_stale: bool = False,
+) -> Document:
+    """The outcome of a run as a document. The arguments are as for ``run_output``."""
     spec = spec or read_spec(folder)
     seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
-    document = run_document(
+    return run_document(
         results,
         seen,
         folder,
@@ -178,4 +196,3 @@ def run_output(
         untested=untested,
         is_report_stale=is_report_stale,
     )
-    return screen_text(document, details=output.details)

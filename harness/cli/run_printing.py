@@ -3,13 +3,16 @@
 from contextlib import closing
 from pathlib import Path
 
+import msgspec
+
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults
 from quorumquake.harness.check.memory_estimate import forecast
-from quorumquake.harness.cli.run_checks import run_output
+from quorumquake.harness.cli.run_checks import document_of_run, run_output
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.run.clusters import settings_of
 from quorumquake.harness.run.plan import Plan, unused_modes, used_client
@@ -17,6 +20,7 @@ from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.reports.document.lists import first_names_text
+from quorumquake.reports.document.publish import write_files
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.progress import LiveLine
 from quorumquake.reports.words.verdicts import planned_faults, tested_cluster
@@ -59,7 +63,9 @@ def forecast_memory(spec: RunSpec) -> None:
         say(sentence)
 
 
-def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
+def run_and_print(
+    plan: Plan, output: DetailedOutput, junit: Path | None = None, markdown: Path | None = None
+) -> Finished:
     """Announce a run, carry it out with a progress line, and print its outcome as text or JSON."""
     spec = plan.spec
     faults = planned_faults(spec.nemesis, details=output.details)
@@ -87,4 +93,9 @@ def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
     show(text.rstrip("\n"))
     if modes and finished.results.valid is True and (output.details or output.format == "json"):
         say(modes)
+    if junit or markdown:
+        results, history, folder = finished.results, finished.history, finished.folder
+        document = document_of_run(results, history, output, folder, spec=spec, untested=untested)
+        code = write_files(document, junit=junit, markdown=markdown)
+        return msgspec.structs.replace(finished, code=worst_code([finished.code, code]))
     return finished

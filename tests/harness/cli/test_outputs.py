@@ -69,6 +69,17 @@ def test_a_scenario_replaces_a_scenario_and_its_command_is_quoted(capsys):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("bug", "code"), [((), ExitCode.VALID), (("--bug", "skip-write-conflict"), ExitCode.ANOMALY)])
+def test_a_single_run_has_its_verdict_on_the_screen_in_markdown_and_in_junit(capsys, bug, code):
+    assert invoke(["run", "bank", "--seed", "1", *SHORT, *bug, "--junit", "j.xml", "--markdown", "m.md"]) == code
+    suite = ET.parse("j.xml").getroot()
+    assert (suite.get("tests"), suite.get("failures")) == ("1", str(len(bug) // 2))
+    operations = suite.find("properties/property[@name='operations']").get("value")
+    assert operations in capsys.readouterr().out
+    assert operations in Path("m.md").read_text()
+
+
+@pytest.mark.long
 def test_results_replace_their_own_kind_and_name_their_cluster(capsys):
     for out in "ab":
         invoke(["run", "bank", "--seeds", "1", *SHORT, "--out", out, "--junit", "junit.xml", "--format", "json"])
