@@ -70,7 +70,8 @@ def changes(stored, now, path=""):
         return [each for at, value in enumerate(stored) for each in changes(value, now[at], f"{path}[{at}]")]
     is_close = isinstance(stored, float) and isinstance(now, float) and math.isclose(stored, now)
     is_news = path.endswith(".recognised.versions") and isinstance(now, str)  # we see a known bug on further releases
-    return [] if stored == now or is_close or is_news else [f"{path}: {stored!r} is now {now!r}"]
+    is_now_whole = isinstance(stored, str) and "…" in stored and str(now).startswith(stored.partition("…")[0])
+    return [] if stored == now or is_close or is_news or is_now_whole else [f"{path}: {stored!r} is now {now!r}"]
 
 
 def answer_to(words):

@@ -7,11 +7,13 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.explore.rounds import RoundsFinding, RoundsSummary
 from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
+from quorumquake.reports.gate.shortfall import Shortfall
 from quorumquake.reports.shrink.result import ShrinkResult
 
 RELEASED_FIELDS = {
     RunOutcome: "code folder headline summary anomalies faults measures took_s broken_limits known assumed "
-    "info_errors reach missing left_out",
+    "info_errors reach left_out",
+    Shortfall: "code folder headline summary missing",
     SearchSummary: "workload seed runs verdicts operations unknown reached findings interrupted",
     SearchFinding: "name number code summary command report runs",
     RoundsSummary: "folder seed exit_code rounds verdicts testing_s overhead_s states reached faults untested "

@@ -108,7 +108,7 @@ def test_the_result_says_what_was_read(tmp_path, capsys):
     file = tmp_path / "file"
     file.write_text(LINES)
     assert invoke(["check", str(file)]) == ExitCode.VALID
-    assert "register history, 1 operation, JSON, order of the file instead of times" in capsys.readouterr().out
+    assert f"register history, 1 operation, JSON, {UNTIMED}" in " ".join(capsys.readouterr().out.split())
     assert invoke(["report", str(file)]) == ExitCode.VALID
     assert "register history, 1 operation, JSON, order of the file" in (tmp_path / "file.html").read_text()
 

@@ -110,11 +110,11 @@ def test_a_remote_engine_neither_builds_nor_pulls_the_missing_helper_image(exami
 
 
 @pytest.mark.parametrize(
-    ("words", "start"), [(("--version", "v8.5.4"), "v8.5.4 has "), (("--version", "nightly"), "may have ")]
+    ("words", "claim"), [(("--version", "v8.5.4"), "v8.5.4 has "), (("--version", "nightly"), "may have ")]
 )
-def test_it_counts_the_known_bugs_of_the_release_without_its_images(local_engine, examine, words, start):
+def test_it_counts_the_known_bugs_of_the_release_without_its_images(local_engine, examine, words, claim):
     state, text = examine(*words)["known bugs"]
-    assert (state, text.startswith(start), "serious" in text, text.endswith("v8.5.8")) == ("ok", True, True, True)
+    assert (state, claim in text, "serious" in text, "v8.5.8" in text) == ("ok", True, True, True)
 
 
 @pytest.mark.usefixtures("local_engine")

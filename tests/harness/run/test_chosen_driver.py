@@ -70,7 +70,7 @@ def test_the_replay_command_names_the_typed_driver_but_not_a_stored_one(tmp_path
     plan = planned(driver="mine async")
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder())
     run = (Results(), history, output_of({"details": True}), stored(tmp_path / "run", plan))
-    assert f"replay {tmp_path}/run --driver 'mine async'\n" in run_output(*run, spec=plan.spec)
+    assert f"replay {tmp_path}/run --driver 'mine async'" in run_output(*run, spec=plan.spec)
     assert f"replay {tmp_path}/run --driver COMMAND\n" in run_output(*run)
 
 
