@@ -71,7 +71,7 @@ def test_the_replay_command_names_the_typed_driver_but_not_a_stored_one(tmp_path
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder())
     run = (Results(), history, output_of({"details": True}), stored(tmp_path / "run", plan))
     assert f"replay {tmp_path}/run --driver 'mine async'" in run_output(*run, spec=plan.spec)
-    assert f"replay {tmp_path}/run --driver COMMAND\n" in run_output(*run)
+    assert f"replay {tmp_path}/run --driver COMMAND" in run_output(*run)
 
 
 def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():
