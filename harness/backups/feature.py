@@ -50,23 +50,23 @@ class Backups(RecordsCommits):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        options = BackupOptions.of(spec)
+        options = BackupOptions.read(spec)
         return options.backups or options.no_log_backup
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
-        return AddedFaults((StorageFault.kind,) if BackupOptions.of(options).backups else ())
+        return AddedFaults((StorageFault.kind,) if BackupOptions.read(options).backups else ())
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
         settings = {"--backups needs these values instead of any others": lambda _: dict(_SETTINGS)}
-        return ServerNeeds(settings, (Setup.BACKUP_FOLDER,)) if BackupOptions.of(options).backups else ServerNeeds()
+        return ServerNeeds(settings, (Setup.BACKUP_FOLDER,)) if BackupOptions.read(options).backups else ServerNeeds()
 
     def notes(self) -> list[str]:
         return backup_bug_notes(self.spec.releases)
 
     def refuse(self, workload: Workload) -> None:
-        if not BackupOptions.of(self.spec).backups:
+        if not BackupOptions.read(self.spec).backups:
             raise UsageError("--no-log-backup needs --backups")
         super().refuse(workload)
         if self.spec.docker is None:
@@ -97,7 +97,7 @@ class Backups(RecordsCommits):
                     self._connection, commits, streams, run.cluster.faults, upgrades=facilities.upgrades is not None
                 )
                 try:
-                    await self._coordinator.begin(has_log=not BackupOptions.of(self.spec).no_log_backup)
+                    await self._coordinator.begin(has_log=not BackupOptions.read(self.spec).no_log_backup)
                     yield
                 finally:
                     self._coordinator.close()
@@ -125,6 +125,6 @@ class Backups(RecordsCommits):
         is_bank = traits_of(case.workload).kind is BANK
         return [
             BackupChecker(
-                BACKUPS.read(case.folder), is_bank=is_bank, has_log=not BackupOptions.of(self.spec).no_log_backup
+                BACKUPS.read(case.folder), is_bank=is_bank, has_log=not BackupOptions.read(self.spec).no_log_backup
             )
         ]

@@ -40,7 +40,7 @@ class WithBackups(DeepRun):
 
     def nemeses_for_all(self, spec: RunSpec) -> tuple[str, ...]:
         """Let the faults of all rounds hit the storage if all have backups."""
-        return (StorageFault.kind,) if BackupOptions.of(spec).backups else ()
+        return (StorageFault.kind,) if BackupOptions.read(spec).backups else ()
 
     def can_draw(self, turn: Turn) -> bool:
         """Offer a round unless the user has chosen the load."""

@@ -92,7 +92,7 @@ def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: s
         "schema_version": FORMAT if folder.is_long else 1,
         **msgspec.to_builtins(spec),
         "shipped": acceptable_findings() if spec.only_new else None,
-        "command": spec.command_line() if spec.faults is None and not RowOptions.of(spec).rows else replay,
+        "command": spec.command_line() if spec.faults is None and not RowOptions.read(spec).rows else replay,
         "versions": {
             "quorumquake": own_version(),
             "python": platform.python_version(),

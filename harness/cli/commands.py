@@ -374,7 +374,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         return load("shrink.real.command").shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
     if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
         raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
-    if EpochOptions.of(spec).epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
+    if EpochOptions.read(spec).epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
         raise UsageError(
             "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"
         )

@@ -34,7 +34,7 @@ def sizes_of(spec: RunSpec, weight: int) -> Sizes:
 
     Each operation is assumed to be ``weight`` times as large as usual.
     """
-    if size := EpochOptions.of(spec).epoch_size:
+    if size := EpochOptions.read(spec).epoch_size:
         return Sizes(size, size)
     seconds = max(USUAL_S, 4 * spec.staleness_s)  # a stale read must not reach back before its epoch
     return Sizes(LONG_RUN, max(min(round(spec.rate * seconds) or MOST, MOST // weight), LEAST))
@@ -42,4 +42,4 @@ def sizes_of(spec: RunSpec, weight: int) -> Sizes:
 
 def is_planned_long(spec: RunSpec) -> bool:
     """Whether the run is planned to be long, so that its history and the disk space are checked while it runs."""
-    return spec.time_limit_s >= LONG_S or bool(EpochOptions.of(spec).epoch_size)
+    return spec.time_limit_s >= LONG_S or bool(EpochOptions.read(spec).epoch_size)

@@ -242,7 +242,7 @@ class ColdKeys(Feature, KeepsColdKeys):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return DeepOptions.of(spec).deep and spec.docker is not None and spec.operations is None
+        return DeepOptions.read(spec).deep and spec.docker is not None and spec.operations is None
 
     def join(self) -> bool:
         if not traits_of(self.run.workload).has_transactions:

@@ -75,7 +75,7 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return DeepOptions.of(spec).deep
+        return DeepOptions.read(spec).deep
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -99,9 +99,9 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
         # Without its stores and elections, the run would plan other faults.
-        if DEEP in options.nemesis and not DeepOptions.of(options).deep:
+        if DEEP in options.nemesis and not DeepOptions.read(options).deep:
             raise UsageError(f"--nemesis {DEEP} needs --deep: add it, or use --nemesis {ALL}")
-        if DeepOptions.of(options).deep and options.cluster_choice.own_real_servers and not options.target:
+        if DeepOptions.read(options).deep and options.cluster_choice.own_real_servers and not options.target:
             wider = _WIDER_WORKLOADS.get(options.workload, {})
             return AddedFaults(ADDED, wider, _more_operations(options), _draw_tick_ms(options))
         return AddedFaults()

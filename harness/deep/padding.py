@@ -163,7 +163,7 @@ class LongValues(Feature):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return bool(DeepOptions.of(spec).padded_to)
+        return bool(DeepOptions.read(spec).padded_to)
 
     def refuse(self, workload: Workload) -> None:
         system_of(self.spec).require_tikv("--value-size")
@@ -171,7 +171,7 @@ class LongValues(Feature):
             raise UsageError(f"the stores parse the values of {self.spec.workload}, so omit --value-size")
 
     def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
-        return cast("Store", PaddedStore(store, Padding(DeepOptions.of(self.spec).padded_to)))
+        return cast("Store", PaddedStore(store, Padding(DeepOptions.read(self.spec).padded_to)))
 
 
 class LostValues(Feature):
@@ -179,15 +179,15 @@ class LostValues(Feature):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return bool(DeepOptions.of(spec).padded_to) or spec.uses_library or DeepOptions.of(spec).deep
+        return bool(DeepOptions.read(spec).padded_to) or spec.uses_library or DeepOptions.read(spec).deep
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        if not DeepOptions.of(self.spec).padded_to and not failed_at_values(case.history):
+        if not DeepOptions.read(self.spec).padded_to and not failed_at_values(case.history):
             return checkers
         return [*checkers, Invariant(NAME, partial(find_wrong_values, partial(self._may_be_collected, case.workload)))]
 
     def _may_be_collected(self, workload: Workload, history: History, op: Op) -> bool:
-        if DeepOptions.of(self.spec).deep:  # see ``safe_point``
+        if DeepOptions.read(self.spec).deep:  # see ``safe_point``
             return False
         if {SAFE_POINT, UNCONFIRMED_TS} & (op.ext or {}).keys():  # see ``checkers.store.old_reads``
             return False

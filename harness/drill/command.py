@@ -75,7 +75,8 @@ def drill(
     _announce(sides, plans)
     if dry_run:
         for plan in plans:
-            command = "" if RowOptions.of(plan.spec).rows else f"# {plan.spec.command_line()}\n"  # `run` takes no rows
+            # `run` takes no rows.
+            command = "" if RowOptions.read(plan.spec).rows else f"# {plan.spec.command_line()}\n"
             show(command + plan.schedule.describe() if as_text else as_json(plan.schedule))
         return ExitCode.VALID
     for side in sides:

@@ -55,12 +55,12 @@ def chosen_rows(options: RunOptions) -> list[WrittenRow]:
     Raises:
         UsageError: a name is wrong.
     """
-    names, of_files = RowOptions.of(options).drill or (), {row.name: row for row in RowOptions.of(options).rows}
+    names, of_files = RowOptions.read(options).drill or (), {row.name: row for row in RowOptions.read(options).rows}
     require_names("failure", names, [ALL, *FAILURES, *of_files])
     wanted = {*names, *(default_rows() if ALL in names else ())} - {*of_files, UPGRADE}
     own = [own_row(name) if name in OWN_ROWS else _without_steps(name) for name in FAILURES if name in wanted]
     has_upgrade = UPGRADE in names or len(options.releases) > 1
-    return [*own, *RowOptions.of(options).rows, *([_without_steps(UPGRADE)] if has_upgrade else [])]
+    return [*own, *RowOptions.read(options).rows, *([_without_steps(UPGRADE)] if has_upgrade else [])]
 
 
 def default_rows() -> list[str]:
@@ -115,7 +115,7 @@ def plan_drill(options: RunOptions, cluster: Cluster, topology: Topology) -> Dri
         EnvironmentFailure: the cluster can have none of them.
     """
     shortest_s, usual_s = _BASELINE_S
-    baseline_ns = round(min(max(RowOptions.of(options).failure_time_s or usual_s, shortest_s), usual_s) * SECOND)
+    baseline_ns = round(min(max(RowOptions.read(options).failure_time_s or usual_s, shortest_s), usual_s) * SECOND)
     facilities = facilities_of(cluster)
     timers = (facilities.failover_timers or facilities.timers)()
     written = chosen_rows(options)
@@ -124,9 +124,9 @@ def plan_drill(options: RunOptions, cluster: Cluster, topology: Topology) -> Dri
     at = WARM_UP_NS + baseline_ns
     for scenario in written:
         row = _planned(scenario, at, cluster, topology)
-        steps = scaled(row, topology, timers, RowOptions.of(options).failure_time_s)
+        steps = scaled(row, topology, timers, RowOptions.read(options).failure_time_s)
         lines: tuple[str, ...] = ()
-        if steps and scenario in RowOptions.of(options).rows:
+        if steps and scenario in RowOptions.read(options).rows:
             lines = tuple(map(describe_fault, in_order(steps)))
             notes += _notes_on(scenario, row, options, topology)
         rows.append(replace(row, duration=max((step.duration for step in steps), default=0), lines=lines))
@@ -168,7 +168,7 @@ def _notes_on(scenario: WrittenRow, row: PlannedFailure, options: RunOptions, to
         is_written=lambda fault: fault.kind not in OUTAGE_KINDS,  # in a row, they have no calm
         in_turn=options.is_guest,
     )
-    if RowOptions.of(options).failure_time_s and any(fault.duration for fault in row.faults) and not row.scaled:
+    if RowOptions.read(options).failure_time_s and any(fault.duration for fault in row.faults) and not row.scaled:
         yield f"--failure-time does not change {row.name}, whose file lacks `scaled = true`"
 
 

@@ -53,7 +53,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        own = RowOptions.of(spec)
+        own = RowOptions.read(spec)
         return bool(own.drill) or own.failure_time_s is not None or bool(of_disasters.given_options(spec))
 
     @staticmethod
@@ -69,13 +69,13 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
-        if disaster_among(RowOptions.of(options).drill):
+        if disaster_among(RowOptions.read(options).drill):
             return of_disasters.server_needs(options)
         return needs_of_rows(chosen_rows(options))
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        if not RowOptions.of(spec).drill:
+        if not RowOptions.read(spec).drill:
             option = next(iter(of_disasters.given_options(spec)), "--failure-time")
             raise UsageError(f"{option} is for a drill: use `quorumquake drill`")
         chosen_rows(spec)  # it refuses a wrong name
@@ -108,7 +108,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
         self._player = Player(run)
         self._row_title = "the baseline"
         self._service = ServiceLevel()
-        self._pace = Pace(self._workload, run.rate, is_free=RowOptions.of(self.spec).may_lower_payments)
+        self._pace = Pace(self._workload, run.rate, is_free=RowOptions.read(self.spec).may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
         self._injector = DisasterFaults(self._player)
         self._disaster: Course | None = None
@@ -197,7 +197,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
 
     @property
     def _has_disaster(self) -> bool:
-        return disaster_among(RowOptions.of(self.spec).drill) is not None
+        return disaster_among(RowOptions.read(self.spec).drill) is not None
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         if self._has_disaster and case.folder is not None and not case.in_progress:

@@ -110,7 +110,7 @@ class PlannedDrill:
         runs = []
         for name, spec in self.specs.items():
             if outcome := outcomes.get(name):
-                if not outcome.folder and (run := folders.get((spec.seed, tuple(RowOptions.of(spec).drill or ())))):
+                if not outcome.folder and (run := folders.get((spec.seed, tuple(RowOptions.read(spec).drill or ())))):
                     outcome = replace(outcome, folder=str(run.path))  # its process was killed before it answered
                 runs.append(repeat_of(spec.seed, outcome, self._folder))
         return with_runs(replace(plan, has_ended=has_ended), runs or plan.repeats, self.limits)

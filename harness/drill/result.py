@@ -90,7 +90,7 @@ def planned_result(specs: Sequence[RunSpec], page: Path, of_files: Mapping[str, 
         rows=[],
         settings={name: value for part in specs[::-1] for name, value in _options_of(part).items()} | dict(of_files),
         named=[name for part in specs for name in _named_in(part)],
-        parts=[list(part.drill or ()) for part in specs],
+        parts=[list(RowOptions.read(part).drill or ()) for part in specs],
         planned_runs=repeats * len(specs),
     )
 
@@ -139,7 +139,7 @@ def _shortfall(drill: DrillResult, runs: int) -> str:
 
 def _named_in(spec: RunSpec) -> list[str]:
     """Return the failures that the user has named, without those that only ``all`` selects."""
-    names = [*(RowOptions.of(spec).drill or ()), *([UPGRADE] if spec.releases[1:] else ())]
+    names = [*(RowOptions.read(spec).drill or ()), *([UPGRADE] if spec.releases[1:] else ())]
     return [name for name in dict.fromkeys(names) if name != ALL]
 
 

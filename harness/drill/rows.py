@@ -88,7 +88,7 @@ class Rows:
                 except NotApplicable as reason:
                     why_not = str(reason)
             is_spoilt = bool(why_spoilt) and not row.why_not
-            is_named = row.name == UPGRADE or row.name in (RowOptions.of(self._run.features.spec).drill or ())
+            is_named = row.name == UPGRADE or row.name in (RowOptions.read(self._run.features.spec).drill or ())
             self._record(Skipped(self._clock.now(), row.name, why_not, is_spoilt, is_named))
             self._run.watcher.say(f"{title}: not tried, because {why_not}")
 
@@ -120,7 +120,7 @@ class Rows:
         if self._disaster:
             await self._disaster.carry_out(title, self._lookout, self._watch, self._recovery)
             return ""
-        steps = scaled(row, self._topology, self._timers, RowOptions.of(self._run.features.spec).failure_time_s)
+        steps = scaled(row, self._topology, self._timers, RowOptions.read(self._run.features.spec).failure_time_s)
         if reason := why_no_majority(steps, min(len(region.voters) for region in self._watch.regions)):
             raise NotApplicable(reason)
         score = await self._await_targets(steps)

@@ -10,7 +10,7 @@ lazy from quorumquake.cluster.tikv.setup.store import RunNeeds
 
 def notes_on_timers(options: RunOptions) -> list[str]:
     """Return a sentence if the election timers of new servers prolong the failures."""
-    given_s = RowOptions.of(options).failure_time_s
+    given_s = RowOptions.read(options).failure_time_s
     if options.docker is None or given_s or not any(row.scaled for row in chosen_rows(options)):
         return []
     timers, usual = ClusterSetup(options.docker, RunNeeds()).failover_timers(), Timers()

@@ -45,7 +45,7 @@ class Epochs(Feature, OpensRecorder):
     after = (WindDown,)  # so that the epochs have their upkeep in a prolonged main phase too
 
     def refuse(self, workload: Workload) -> None:
-        if EpochOptions.of(self.spec).epoch_size and (reason := why_no_epochs(self.spec)):
+        if EpochOptions.read(self.spec).epoch_size and (reason := why_no_epochs(self.spec)):
             raise UsageError(f"--epoch-size does not work here: {reason}")
 
     def join(self) -> bool:

@@ -153,7 +153,7 @@ class MvccEvidence(Feature, SavesEvidence, ObservesEpochs, FollowsAnomalies, Lim
             return replace(capture, missing="only client-go can read them, and no run has built it yet")
         facilities = facilities_of(self.run.cluster)
         access = dataclasses.replace(Access.of(self.spec), names=facilities.names)
-        pads = bool(DeepOptions.of(self.spec).padded_to)
+        pads = bool(DeepOptions.read(self.spec).padded_to)
         cold = self._cold_keys().values()
         wanted = [mvcc.WantedKey(asked.key, asked.around, pads and asked.key not in cold) for asked in capture.keys]
         found = await mvcc.read_records(self.run.cluster.pd_addresses, access, mvcc.RecordsQuery(wanted))

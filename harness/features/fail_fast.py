@@ -32,7 +32,7 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.fail_fast or LiveOptions.of(spec).live
+        return spec.fail_fast or LiveOptions.read(spec).live
 
     def refuse(self, workload: Workload) -> None:
         if not self.spec.fail_fast:
@@ -76,7 +76,7 @@ class FailFast(Feature, ObservesEpochs, FollowsAnomalies):
                 reported = checker.violation
                 self.why_ended = "it stops at its first anomaly"
                 self._stop_at(reported, epoch)
-                if LiveOptions.of(self.spec).live:
+                if LiveOptions.read(self.spec).live:
                     self.run.share_anomaly(reported)
 
         def settle() -> int:

@@ -56,7 +56,7 @@ class GiveUp(Feature):
         if (
             op.f == SETTLE
             and op.process == NEMESIS
-            and (StallOptions.of(self.spec).probes or needs_setup(self.spec.nemesis, Setup.PROBES))
+            and (StallOptions.read(self.spec).probes or needs_setup(self.spec.nemesis, Setup.PROBES))
         ):
             self._next_look = math.inf
 

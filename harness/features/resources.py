@@ -68,7 +68,7 @@ class ResourceWatch(Feature):
         if has_epochs and isinstance(run.workload, InEpochs):
             plain_ops = sizes_of(spec, run.workload.weight()).first
         self._memory = MemoryWatch(spec, folder.history, has_epochs, run.watcher.say, self._end_early)
-        records = [feature.record.path(folder) for feature in run.features.each if isinstance(feature, RecordsCommits)]
+        records = [folder.path / feature.record.name for feature in run.features.all(RecordsCommits)]
         self._disk = DiskWatch(folder, spec.time_limit_ns, plain_ops, run.watcher.say, self._end_early, records=records)
         self._watches_disk = is_planned_long(spec)
         return True

@@ -40,7 +40,7 @@ class FeedWatch(RecordsCommits, KnowsPanics):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return FeedOptions.of(spec).change_feed
+        return FeedOptions.read(spec).change_feed
 
     def notes(self) -> list[str]:
         return feed_panic_notes(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]

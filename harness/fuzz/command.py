@@ -155,7 +155,7 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
 
 
 def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) -> FuzzTally:
-    broken_rules = RuleOptions.of(spec).broken_rules or ""
+    broken_rules = RuleOptions.read(spec).broken_rules or ""
     result = FuzzResult(spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=broken_rules)
     result.of_requests, result.against, result.changes = options.requests, options.against, options.changes
     result.left_out = dict.fromkeys(options.without, "--without")

@@ -45,7 +45,7 @@ class LabCosts(RecordedCheck, ChoosesWatchedKeys, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return LabOptions.of(spec).lab
+        return LabOptions.read(spec).lab
 
     # The run.
 

@@ -41,23 +41,23 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        own = LabOptions.of(spec)
+        own = LabOptions.read(spec)
         return own.lab or own.speed is not None or own.max_rate is not None
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
-        return needs_of_lab(options) if LabOptions.of(options).lab else ServerNeeds()
+        return needs_of_lab(options) if LabOptions.read(options).lab else ServerNeeds()
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        if not (own := LabOptions.of(spec)).lab:
+        if not (own := LabOptions.read(spec)).lab:
             raise UsageError(f"--{'speed' if own.speed else 'max-rate'} is for a lab: use `quorumquake lab`")
         if spec.system_name != "tikv" or spec.cluster_choice.in_kubernetes:
             raise UsageError("a lab needs TiKV without a service above it: simulated, in Docker, or at pd://HOST:PORT")
         if OUTAGE in spec.nemesis:
             raise UsageError(f"--nemesis {OUTAGE}: {NO_OUTAGE}")
         own_phase = {
-            "--drill": RowOptions.of(spec).drill,
+            "--drill": RowOptions.read(spec).drill,
             "the workload storm": spec.workload == "storm",
         }
         if other := next((name for name, is_given in own_phase.items() if is_given), None):
@@ -104,7 +104,7 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
             self._generator.close()
 
     def tick(self, recorded_until: int) -> None:
-        if (speed := LabOptions.of(self.spec).speed) and self._queue.is_open:
+        if (speed := LabOptions.read(self.spec).speed) and self._queue.is_open:
             (before, due), now = self._paced, machine_clock.monotonic()
             due = max(due + (recorded_until - before) / SECOND / speed, now - _SLACK_S)
             self._paced = (recorded_until, due)
@@ -125,7 +125,7 @@ class Lab(Feature, TakesSignals, AmendsSnapshots):
                 self.run.save_scenario(*generator.experiment.scenario(self.spec, self.run.rate.changes, ended))
 
     def amend_snapshot(self, snapshot: Snapshot) -> Snapshot:
-        snapshot = replace(snapshot, speed=snapshot.speed or LabOptions.of(self.spec).speed)
+        snapshot = replace(snapshot, speed=snapshot.speed or LabOptions.read(self.spec).speed)
         if (generator := self._generator) is None:
             return snapshot
         stops = generator.experiment.planned_stops()

@@ -58,7 +58,7 @@ class LabGenerator:
         self._queue = queue
         self._guards = guards
         self._record = record
-        self._most_rate = LabOptions.of(run.features.spec).max_rate or 0.0
+        self._most_rate = LabOptions.read(run.features.spec).max_rate or 0.0
         self.end = run.features.spec.time_limit_ns
         self.experiment = Experiment(run.nemesis, self.end, run.warn)
         faults = self.experiment.executor

@@ -44,14 +44,14 @@ class LeakWatch(AdvisoryCheck, NeedsSettling):
 
     def __init__(self, features: Features) -> None:
         super().__init__(features)
-        self.needs_settling = LeakOptions.of(self.spec).leaks == "fail"
+        self.needs_settling = LeakOptions.read(self.spec).leaks == "fail"
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return not spec.simulated or LeakOptions.of(spec).leaks == "fail"
+        return not spec.simulated or LeakOptions.read(spec).leaks == "fail"
 
     def refuse(self, workload: Workload) -> None:
-        if LeakOptions.of(self.spec).leaks == "fail" and self.spec.docker is None:
+        if LeakOptions.read(self.spec).leaks == "fail" and self.spec.docker is None:
             raise UsageError("--leaks fail needs --cluster docker, which creates the stores for this run")
 
     # The run.
@@ -140,4 +140,4 @@ class LeakWatch(AdvisoryCheck, NeedsSettling):
 
     def weigh(self, finding: Anomaly, results: Results, case: CheckCase) -> Weight:
         del finding, results
-        return Weight(valid=math.isfinite(first_excess_ns(case.history, RowOptions.of(self.spec).drill)))
+        return Weight(valid=math.isfinite(first_excess_ns(case.history, RowOptions.read(self.spec).drill)))

@@ -50,7 +50,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return LiveOptions.of(spec).live
+        return LiveOptions.read(spec).live
 
     def join(self) -> bool:
         run = self.run
@@ -151,7 +151,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
             if fault.kind == DISASTER:
                 self._struck |= dict.fromkeys(fault.nodes, "killed" if fault.end is None else "")
         self._judge_exits(now)
-        ends_by_itself = RowOptions.of(spec).drill or spec.extends  # when it has seen enough
+        ends_by_itself = RowOptions.read(spec).drill or spec.extends  # when it has seen enough
         live_check = self.features.get(FailFast)
         checked_until = live_check.judged_until_ns
         return Snapshot(

@@ -51,22 +51,22 @@ class BrokenRules(AdvisoryCheck):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return not spec.simulated or RuleOptions.of(spec).broken_rules == "fail"
+        return not spec.simulated or RuleOptions.read(spec).broken_rules == "fail"
 
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
-        return ServerNeeds(setups=(Setup.RELAY,) if RuleOptions.of(options).record_messages else ())
+        return ServerNeeds(setups=(Setup.RELAY,) if RuleOptions.read(options).record_messages else ())
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        own = RuleOptions.of(spec)
+        own = RuleOptions.read(spec)
         records = spec.cluster_choice.new_servers and (own.record_messages or needs_setup(spec.nemesis, Setup.RELAY))
         if own.broken_rules == "fail" and not records:
             raise UsageError("--broken-rules fail needs --cluster docker, with --record-messages or the nemesis raft")
 
     def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask | None:
         folder = self.run.folder
-        if not self.spec.fail_fast or RuleOptions.of(self.spec).broken_rules == "report" or folder is None:
+        if not self.spec.fail_fast or RuleOptions.read(self.spec).broken_rules == "report" or folder is None:
             return None
         return self._stop_at_broken_rule(folder) if MessageRecord(folder).exists else None
 
@@ -93,7 +93,7 @@ class BrokenRules(AdvisoryCheck):
         history = history_of(check, folder)
         case = CheckCase(history, check.workload, CheckContext(), folder, lambda _: Verdict("", "unknown"))
         self.advise(results, case)
-        is_strict = RuleOptions.of(self.spec).broken_rules == "fail" and not self.spec.only_new
+        is_strict = RuleOptions.read(self.spec).broken_rules == "fail" and not self.spec.only_new
         found = [finding for advisory in results.advisories() for finding in advisory.found]
         failing = (finding for finding in found if is_strict or self.weigh(finding, results, case).valid is False)
         return {finding.rule or "": finding for finding in failing}
@@ -102,9 +102,9 @@ class BrokenRules(AdvisoryCheck):
         assert case.folder is not None  # a binary record exists only in a folder
         record = MessageRecord(case.folder)
         rules = check_rules(record.batches(), RequestTrace(case.folder))
-        if not rules.checked and not rules.broken and RuleOptions.of(self.spec).broken_rules is None:
+        if not rules.checked and not rules.broken and RuleOptions.read(self.spec).broken_rules is None:
             results.warnings.append("No rule was checked, because the record has no usable messages between stores.")
-        excess_ns = first_excess_ns(case.history, RowOptions.of(self.spec).drill)
+        excess_ns = first_excess_ns(case.history, RowOptions.read(self.spec).drill)
         broken = [self._with_doubts(rule, excess_ns) for rule in rules.broken]
         results.rules = replace(rules, broken=broken, gaps=[*rules.gaps, *record.gaps()])
 

@@ -98,7 +98,7 @@ def can_mix_commits(options: RunOptions) -> bool:
     failure for a transaction that commits (tidb#69832). A drill compares times, so it keeps one way.
     """
     in_docker = options.cluster_choice.kind == "docker" and options.uses_library
-    if not in_docker or options.used_library != CLIENT_GO or RowOptions.of(options).drill:
+    if not in_docker or options.used_library != CLIENT_GO or RowOptions.read(options).drill:
         return False
     workload = workload_class(options.workload)
     return workload.__module__.startswith(_OUR_WORKLOADS) and traits_of(workload).has_transactions

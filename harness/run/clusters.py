@@ -188,7 +188,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
     cluster.needs_clocks = changes_clocks(options.nemesis)
     cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in of_checks
-    cluster.keeps_drift = options.faults is not None or bool(RowOptions.of(options).rows)
+    cluster.keeps_drift = options.faults is not None or bool(RowOptions.read(options).rows)
     return cluster.in_zones(zones)
 
 
@@ -203,7 +203,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         stale_reads=options.read_from in ("stale", "safe-ts", MIXED) or reads_replicas,
         drift=needs_setup(options.nemesis, Setup.DRIFT),
         store_faults=takes_stores_away(options.nemesis),
-        seed=options.seed if DeepOptions.of(options).vary_settings else None,
+        seed=options.seed if DeepOptions.read(options).vary_settings else None,
         churn=needs_setup(options.nemesis, Setup.CHURN),
         raft_faults=needs_setup(options.nemesis, Setup.RELAY),
         outages=needs_setup(options.nemesis, Setup.IDLE_REGIONS),
@@ -219,7 +219,7 @@ def timers_for(options: RunOptions) -> Timers:
     """Return the timers that a new cluster in Docker, or a simulated one, will have. It needs no engine."""
     if options.docker:
         return ClusterSetup(options.docker, RunNeeds()).timers()
-    simulated = SimCluster(Streams(options.seed), deep=DeepOptions.of(options).deep, settings=options.set)
+    simulated = SimCluster(Streams(options.seed), deep=DeepOptions.read(options).deep, settings=options.set)
     return facilities_of(simulated).timers()
 
 

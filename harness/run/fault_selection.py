@@ -100,7 +100,7 @@ def fit_faults(
     if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.nemesis:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     capabilities = cluster.capabilities()
-    if RuleOptions.of(options).record_messages:
+    if RuleOptions.read(options).record_messages:
         require_relay(capabilities.get(RELAY_RAFT))
     _refuse_conflicts(options, choice)
     # With ``all``, the selection says what the cluster lacks, although the run does not have all that it supports.
@@ -167,7 +167,7 @@ def require_relay(relay: Capability | None) -> None:
 
 def _refuse_conflicts(options: RunOptions, choice: FaultChoice) -> None:
     """Raise a UsageError if the run has a nemesis or an option that the row of one of its nemeses rules out."""
-    given = {"--record-messages": RuleOptions.of(options).record_messages, "--upgrade-to": len(options.releases) > 1}
+    given = {"--record-messages": RuleOptions.read(options).record_messages, "--upgrade-to": len(options.releases) > 1}
     for name in choice.nemesis:
         for other, reason in nemesis_row(name).rules_out.items():
             if other in choice.nemesis or given.get(other):

@@ -408,7 +408,7 @@ def simulate_run(plan: Plan) -> History:
 
     The history is the same as that of ``record_run``, until that would split a long run into segments (epochs).
     """
-    if EpochOptions.of(plan.spec).epoch_size:
+    if EpochOptions.read(plan.spec).epoch_size:
         raise UsageError("--epoch-size is for runs that are recorded in a folder, not for a search: omit it")
     live = record_run(plan, None)
     assert isinstance(live.recorder, MemoryRecorder)

@@ -281,7 +281,7 @@ def spec_of(
     load = ChosenLoad(options.rate, options.concurrency, options.workload_options)
     if asked.has_auto_rate:
         load = choose_load(options, asked.given_to_workload, keeps_concurrency="concurrency" in asked.given)
-    if RowOptions.of(options).drill and not {**file, **typed}.get("payments"):
+    if RowOptions.read(options).drill and not {**file, **typed}.get("payments"):
         options = dataclasses.replace(options, may_lower_payments=True)
     return RunSpec(
         **vars(options) | faults._asdict() | load._asdict() | length,

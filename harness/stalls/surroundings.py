@@ -27,7 +27,7 @@ _NO_ANSWER: Final = ("timeout", "unavailable", "undetermined", "lock-timeout")
 
 def watches(spec: RunSpec) -> bool:
     """Return whether probes run beside the workload, and not only after it."""
-    return StallOptions.of(spec).probes or needs_setup(spec.nemesis, Setup.PROBES)
+    return StallOptions.read(spec).probes or needs_setup(spec.nemesis, Setup.PROBES)
 
 
 def creates_cluster(spec: RunSpec) -> bool:
@@ -38,7 +38,7 @@ def creates_cluster(spec: RunSpec) -> bool:
 def show_live(run: Run, stalls: Iterable[Anomaly]) -> None:
     """Show proved stalls on the live page, unless the final check may accept them. A page must not stop a run."""
     spec = run.features.spec
-    if LiveOptions.of(spec).live and not spec.fail_fast and not spec.accepted:
+    if LiveOptions.read(spec).live and not spec.fail_fast and not spec.accepted:
         for stall in stalls:
             run.share_anomaly(stall)
 

@@ -34,7 +34,7 @@ class Takeovers(RecordedCheck, AmendsSnapshots):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        rows = RowOptions.of(spec).drill
+        rows = RowOptions.read(spec).drill
         return spec.has_ordered_faults or (bool(rows) and disaster_among(rows) is None)
 
     # The run.

@@ -83,13 +83,13 @@ class StormRanges(RecordedCheck, NeedsSettling, LimitsSafePoint):
     def server_needs(options: RunOptions) -> ServerNeeds:
         if options.workload != STORM:
             return ServerNeeds()
-        settings = partial(storm_settings, seed=options.seed if DeepOptions.of(options).vary_settings else None)
+        settings = partial(storm_settings, seed=options.seed if DeepOptions.read(options).vary_settings else None)
         return ServerNeeds({"a storm needs these values instead of any others": settings})
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
         assert spec.docker is not None
-        if len(spec.releases) > 1 or spec.zones or not RuleOptions.of(spec).record_messages:
+        if len(spec.releases) > 1 or spec.zones or not RuleOptions.read(spec).record_messages:
             raise UsageError("a storm needs --record-messages, and works with neither --upgrade-to nor --zones")
         if others := [name for name in spec.nemesis if name not in _NEMESES]:
             raise UsageError(f"a storm does not work with the nemesis {others[0]}: use some of {', '.join(_NEMESES)}")

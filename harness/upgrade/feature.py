@@ -40,7 +40,7 @@ class Upgrade(Feature, UpgradesServers):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return bool(UpgradeOptions.of(spec).upgrade_to and spec.docker)
+        return bool(UpgradeOptions.read(spec).upgrade_to and spec.docker)
 
     def refuse(self, workload: Workload) -> None:
         if self.spec.has_ordered_faults:

@@ -31,7 +31,7 @@ class Watching(Feature, WatchesCluster):
         has_lookout = facilities_of(self.run.cluster).lookout is not None
         self._watch = self.watch = ClusterWatch() if has_lookout else None
         self._live_watch: ClusterWatch | None = None
-        if self._watch and LiveOptions.of(self.spec).live:
+        if self._watch and LiveOptions.read(self.spec).live:
             # In a simulation, further polls of the same watch would move the moments at which steps see a state.
             is_apart = self.run.cluster.deterministic
             self._live_watch = self.live_watch = ClusterWatch() if is_apart else self._watch

@@ -14,7 +14,7 @@ class OptionGroup:
     """
 
     @classmethod
-    def of(cls, options: OptionGroup) -> Self:
+    def read(cls, options: OptionGroup) -> Self:
         """Return the options or the spec of a run as this group, which is the only typed way to its fields."""
         return cast("Self", options)
 

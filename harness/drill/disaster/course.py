@@ -153,7 +153,7 @@ class Course:
             await self._link.set("up")
             moment.append(await self._backups.await_late_moment(self._seconds(FLUSH, "3m")))
         elif self._disaster.is_final:
-            seconds = RowOptions.of(self._spec).link_down_s or LINK_DOWN_S
+            seconds = RowOptions.read(self._spec).link_down_s or LINK_DOWN_S
             await self._link.set("cut")
             await asyncio.sleep(seconds)
             moment.append(f"The link to {listed(self._far)} was down for the last {seconds:g} s.")
@@ -178,7 +178,7 @@ class Course:
         try:
             await self._link.set("cut")
             dead = await injector.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
-            given_s = RowOptions.of(self._spec).failure_time_s
+            given_s = RowOptions.read(self._spec).failure_time_s
             await asyncio.sleep(given_s or usual_s + _HEARTBEATS * self._seconds(HEARTBEAT, "10s"))
             await self._states.poll_sync(is_last=True)
             began = clock.now()

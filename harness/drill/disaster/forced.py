@@ -120,7 +120,7 @@ class ForcedRecovery:
 
     async def _choose_point(self, process: Process, survivors: Sequence[str]) -> None:
         """Read the timestamp for the flashback now: a restart resets it, and the recovery moves it past lost writes."""
-        if RowOptions.of(self._run.features.spec).flashback == "pd":
+        if RowOptions.read(self._run.features.spec).flashback == "pd":
             with self._step("Read PD's lowest resolved timestamp", "pd-ctl min-resolved-ts"):
                 self._point, self._origin = await retry(self._api.min_resolved_ts, PdError, _CALL_S, 0.5), "pd"
                 _require_point(self._point)

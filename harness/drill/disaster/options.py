@@ -36,7 +36,7 @@ def given_options(spec: RunOptions) -> list[str]:
 
 def server_needs(options: RunOptions) -> ServerNeeds:
     """Return the settings and the parts that the disaster of a run needs."""
-    own = RowOptions.of(options)
+    own = RowOptions.read(options)
     disaster = disaster_among(own.drill)
     settings: dict[str, Mapping[str, Any]] = {"--short-timers asks for them": _SHORT} if own.short_timers else {}
     has_backups = disaster is not None and disaster.hits == "all"
@@ -49,13 +49,13 @@ def server_needs(options: RunOptions) -> ServerNeeds:
 def prelude_of(spec: RunOptions, disaster: Disaster) -> list[PreludeStep]:
     """Return the steps before a disaster."""
     usual = _AHEAD if disaster.hits == "first site" else ()
-    given = RowOptions.of(spec).prelude
+    given = RowOptions.read(spec).prelude
     return [PreludeStep.read(text) for text in (usual if given is None else given)]
 
 
 def refuse(spec: RunSpec, workload: Payments) -> None:
     """Raise a UsageError if the run has options of disasters that do not fit its failures or its cluster."""
-    names = RowOptions.of(spec).drill or ()
+    names = RowOptions.read(spec).drill or ()
     disaster = disaster_among(names)
     if disaster is None:
         if given := given_options(spec):
