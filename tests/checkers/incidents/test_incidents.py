@@ -136,7 +136,7 @@ def test_the_terminal_junit_and_the_summary_of_a_gate_begin_with_the_same_senten
     assert "acknowledged transfer" in first
     assert f"seed 1: {first}" in " ".join(capsys.readouterr().out.split())
     assert ET.parse(tmp_path / "junit.xml").find("testcase/failure").get("message") == first
-    assert f"| anomaly | {first}" in (tmp_path / "summary.md").read_text()
+    assert f"seed 1: {first}" in (tmp_path / "summary.md").read_text()
 
     (run / "results.json").write_text(json.dumps(stored))  # as an earlier release wrote it
     invoke(["report", str(run)])

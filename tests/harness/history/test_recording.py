@@ -310,7 +310,7 @@ def test_a_bank_without_transactions_fails_the_assertion(path, tmp_path):
         for done in [pool.submit(use_bank, history, bank, worker, operations=2) for worker in range(2)]:
             done.result()
         use_bank(history, Bank(tmp_path / "bank.db"), 0)
-    with pytest.raises(AssertionError, match="against the 3000 that") as failure:
+    with pytest.raises(AssertionError, match=r"against\sthe\s3000") as failure:
         qq.assert_valid(path, total=3000)
     assert Path(str(failure.value).rpartition("report: ")[2]).read_text().startswith("<!doctype html>")
 
