@@ -8,10 +8,12 @@ from quorumquake.harness.records import feed
 from quorumquake.harness.records.commits import END, Attempt, Began, Outcome, Read
 from quorumquake.harness.records.fuzz.steps import INITIAL, FeedStream, StepOutcome
 
-Told = Sequence[Attempt | Outcome]
+ClientCommits = Sequence[Attempt | Outcome]
 
 
-def judge_streams(key: str, streams: Sequence[FeedStream], commits: Told, closing: StepOutcome) -> Iterator[Anomaly]:
+def judge_streams(
+    key: str, streams: Sequence[FeedStream], commits: ClientCommits, closing: StepOutcome
+) -> Iterator[Anomaly]:
     """Yield the anomalies of the streams of one key. Each begins with the program, and so is judged alone.
 
     Args:

@@ -17,7 +17,7 @@ _FILLS_NO_CACHE: Final = ("NotSent", "Locked", "Conflict", "Deadlock", "AlreadyE
 
 
 def sent_cached_value_in_run(anomaly: Anomaly, record: RunRecord) -> bool:
-    """Return whether the trace of requests explains lock row that has a wrong old value for the anomaly's write."""
+    """Return whether the trace of requests explains each row that has a wrong old value for the anomaly's write."""
     facts = anomaly.about
     if not (facts.stored_keys and facts.transactions and facts.timestamps and record.trace):
         return False
