@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from quorumquake.checkers.register.raw import FOUND, READS
 from quorumquake.harness.core.broken_rule import BrokenRule
@@ -40,6 +40,13 @@ class RunRecord:
     addresses: Mapping[str, Sequence[str]] = field(default_factory=dict)
     settings: Sequence[str] = ()
     broken_rules: Sequence[BrokenRule] = ()
+    _parts: dict[object, Any] = field(default_factory=dict, init=False)
+
+    def part[T](self, read: Callable[[RunFolder | None], T]) -> T:
+        """Return what a capability's proof reads from the run folder. It is read once for all anomalies."""
+        if read not in self._parts:
+            self._parts[read] = read(self.folder)
+        return self._parts[read]
 
     @cached_property
     def trace(self) -> RequestTrace | None:

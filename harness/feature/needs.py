@@ -10,9 +10,7 @@ class AddedFaults(NamedTuple):
     """What a feature adds to a run whose options name no faults, or the set ``deep``."""
 
     nemeses: tuple[str, ...] = ()  # besides those of ``all``; the run gets the ones that its cluster supports
-    workload_options: Mapping[str, Any] = (
-        frozendict()
-    )  # that suit these faults; they apply only if the user sets none of them
+    workload_options: Mapping[str, Any] = frozendict()  # they apply only if the user sets none of them
     workload_defaults: Mapping[str, Any] = frozendict()  # each of these applies unless the user sets it
     tick_ms: int | None = None  # Raft's tick on new stores, unless the user sets it
 

@@ -9,6 +9,7 @@ from quorumquake.checkers.shipped.feed.index import FeedIndex, SentRow, Version
 from quorumquake.checkers.shipped.record import Proof, RunRecord
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.harness.records.feed import FEED
 
@@ -21,9 +22,7 @@ def sent_cached_value_in_run(anomaly: Anomaly, record: RunRecord) -> bool:
     facts = anomaly.about
     if not (facts.stored_keys and facts.transactions and facts.timestamps and record.trace):
         return False
-    try:
-        feed = FeedIndex(FEED.read(record.folder))
-    except UnusableRecord:
+    if (feed := record.part(_read_index)) is None:
         return False
     key, start_ts = facts.stored_keys[0], facts.transactions[0]
     locks = [
@@ -37,6 +36,13 @@ def sent_cached_value_in_run(anomaly: Anomaly, record: RunRecord) -> bool:
     return bool(wrong) and all(
         _locks_explain(row, locks, earlier, record.addresses.get(row.store, (row.store,))) for row in wrong
     )
+
+
+def _read_index(folder: RunFolder | None) -> FeedIndex | None:
+    try:
+        return FeedIndex(FEED.read(folder))
+    except UnusableRecord:
+        return None
 
 
 def _before(versions: Sequence[Version], commit_ts: int) -> Sequence[Version]:
