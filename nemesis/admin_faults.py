@@ -2,15 +2,14 @@
 
 import asyncio
 import functools
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, ClassVar, Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import ClassVar, Final
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Parameter
-from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
@@ -41,17 +40,10 @@ class _RegionFault(InstantFault):
     """The base of faults that change the region of one key, by the method of ``Faults`` that ``needs`` names."""
 
     wording = _MOVE
+    aims_at_key = True
     needs_majority = True
     real_ms = 10_000
     attempt_s: ClassVar[float] = ATTEMPT_S  # how long one attempt may take
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the number of the key whose region changes."""
-        return {"key": stream.below(max(1, topology.keys))}
-
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
-        """Return a plan with the key that the scenario names, or else with the first key."""
-        return {"key": complete_key(given, topology)}
 
     def max_count(self, topology: Topology) -> int | None:
         """Return 0 if the workload has no keys; otherwise None, for no limit."""
@@ -197,13 +189,9 @@ class Shuffling(Effect, frozen=True):
         """This scheduler of PD."""
         return ("shuffle", self.what)
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Add the scheduler."""
-        return await faults.shuffle(self.what, on=True)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the scheduler."""
-        return await faults.shuffle(self.what, on=False)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Add the scheduler, or remove it."""
+        return await faults.shuffle(self.what, on=on)
 
     @property
     def label(self) -> str:
@@ -218,15 +206,8 @@ class Shuffle(LastingFault):
     wording = _MOVE
     needs = ("shuffle",)
     needs_majority = True
-    parameters = (Parameter("what", choice(*SHUFFLED), default=SHUFFLED[0]),)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
-        """Choose at random what PD keeps moving: return ``what`` as ``leader``, ``region`` or ``hot-region``."""
-        return {"what": stream.choice(SHUFFLED)}
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long shuffles: mostly long, as PD's schedulers are slow."""
-        return (0, 30, 70)
+    parameters = (Parameter("what", choice(*SHUFFLED), default=SHUFFLED[0], drawn=SHUFFLED),)
+    lengths = (0, 30, 70)  # PD's schedulers are slow
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002
         """Return the effect that runs PD's shuffle scheduler. It has no target nodes."""

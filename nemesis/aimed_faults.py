@@ -6,7 +6,7 @@ Such a moment lasts milliseconds, so watching for it is too slow. Each fault is 
 import asyncio
 import contextlib
 from abc import abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, ClassVar, Final, NamedTuple, cast
 
@@ -14,17 +14,14 @@ from quorumquake.cluster.api import AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DEL
 from quorumquake.cluster.api.faults import Aims, Place
 from quorumquake.cluster.api.requests import REQUEST_KINDS, ClientRequests
 from quorumquake.harness.config.option_types import choice
-from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.churn import attempt
 from quorumquake.nemesis.effects.links import Impaired, late_links
 from quorumquake.nemesis.fault import InstantFault, Parameter
-from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
 CHANGES: Final = ("transfer", "snapshot", "split", "merge")  # snapshot: a new replica leads as soon as it has the data
-EVERY_NS: Final = 15 * SECOND  # for each kind
 CATCH_S: Final = 0.7  # for a request of a region to be held; then the fault tries the next region
 SEARCH_S: Final = 8.0  # for a region that can change, and has such a request
 SETTLE_S: Final = 4.0  # of that time, for one that PD is not changing; under ``shuffle`` there may be none
@@ -48,6 +45,10 @@ class Trap(NamedTuple):
     after_s: float = 0  # from the release until the fault may end
 
 
+def _change(*, mostly: str) -> Parameter:
+    return Parameter("change", choice(*CHANGES), default=CHANGES[0], drawn=(*[mostly] * 6, "split", "merge"))
+
+
 class _Aimed(InstantFault):
     """The base of faults that delay links or hold requests (a ``Trap``) while they make a region change.
 
@@ -60,32 +61,14 @@ class _Aimed(InstantFault):
     in_all = False
     needs_calm = True
     real_ms = 4_000
-    parameters = (Parameter("change", choice(*CHANGES), default=CHANGES[0]),)
-    changes: ClassVar[Sequence[str]] = (*["transfer"] * 6, "split", "merge")  # one of them is drawn
-    first_ns: ClassVar[int]
-
-    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Return ``(start, duration)`` in ns for a fault every ``EVERY_NS`` up to ``limit_ns``; the durations are 0.
-
-        A due fault waits until the cluster is calm.
-        """
-        return [(start, 0) for start in range(min(self.first_ns, limit_ns // 4), limit_ns, EVERY_NS)]
+    parameters = (_change(mostly="transfer"),)
+    aims_at_key = True
+    every_ns = 15 * SECOND  # for each kind
+    limit_s = CHANGE_S  # generous, because PD may take long to give a change up
 
     def why_impossible(self, topology: Topology) -> str:
         """Return why the cluster cannot have the fault, such as a lack of a second store; empty if it can."""
         return super().why_impossible(topology) or ("it needs two stores" if len(topology.stores) < 2 else "")
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw a key, and the kind of change that its region gets."""
-        return {"key": stream.below(max(1, topology.keys)), "change": stream.choice(self.changes)}
-
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
-        """Make a plan from a scenario's values. The defaults are the first key and a leader transfer."""
-        return self.with_parameters(given, topology, {"key": complete_key(given, topology)})
-
-    def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """Return a generous time limit, because PD may take long to give a change up."""
-        return CHANGE_S
 
     @abstractmethod
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:
@@ -285,8 +268,8 @@ class OpenLocks(_Aimed):
 
     kind = "open-locks"
     needs = (AIM_AT_CHANGES, DISTURB_REQUESTS)
-    changes = (*["snapshot"] * 6, "split", "merge")
     first_ns = 2 * SECOND
+    parameters = (_change(mostly="snapshot"),)
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
         """Return a plan to hold a region's commits, rollbacks and lock resolutions while it changes.

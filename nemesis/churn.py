@@ -15,7 +15,6 @@ from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topolo
 from quorumquake.nemesis.targets import FaultParams
 
 ROUND_MS: Final = 8_000
-EVERY_NS: Final = 10 * SECOND  # between two rounds, a fault that must be alone can begin
 GRACE_S: Final = 1.5  # for the changes that are under way when a round is over
 LANES: Final = 6  # changes at a time, each in its own part of the keys; other faults block many of them
 MOVE_ONE_IN: Final = 5  # cycles; a move takes several times as long as a split and a merge
@@ -58,18 +57,13 @@ class Churn(InstantFault):
     tried_again = False  # the next round comes soon
     real_ms = 2_000
     parameters = (Parameter("for_ms", whole_number(1, ROUND_MS), default=ROUND_MS),)
+    first_ns = SECOND
+    every_ns = 10 * SECOND  # between two rounds, a fault that must be alone can begin
+    limit_s = ROUND_MS / 1000 + GRACE_S
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
         """Return the plan of a round of the full length. Nothing in it is random."""
         return {"for_ms": ROUND_MS}
-
-    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Return ``(start, 0)`` in ns for a round every ``EVERY_NS``, beside all other faults."""
-        return [(start, 0) for start in range(min(SECOND, limit_ns // 4), limit_ns, EVERY_NS)]
-
-    def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """Return a time limit that covers the longest round."""
-        return ROUND_MS / 1000 + GRACE_S
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Change regions for one round; return no targets, and the numbers of the changes that PD has confirmed."""

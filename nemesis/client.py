@@ -445,14 +445,10 @@ async def carry_out(op: Op, work: Awaitable[Performed], why_not: Callable[[Evide
     try:
         targets, evidence = await work
         error = "" if evidence.verified else why_not(evidence)
-    except NotApplicable as reason:
-        targets = []
-        evidence = Evidence(verified=False)
-        error = str(reason)
     except Exception as failure:  # noqa: BLE001 (the run goes on, and heals at its end)
         targets = []
         evidence = Evidence(verified=False)
-        error = f"{type(failure).__name__}: {failure}"
+        error = str(failure) if isinstance(failure, NotApplicable) else f"{type(failure).__name__}: {failure}"
     return _completion(op, {**op.value, "targets": targets, "evidence": msgspec.to_builtins(evidence)}, error)
 
 

@@ -6,7 +6,7 @@ at most 2 %, if the lease is short enough for that: see ``cluster.tikv.settings.
 """
 
 from collections.abc import Sequence
-from typing import ClassVar, Final
+from typing import Final
 
 from quorumquake.cluster.api import Cut
 from quorumquake.harness.config.option_types import choice, whole_number
@@ -99,10 +99,7 @@ class ClockDrift(LastingFault):
     needs = ("drift",)
     aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))
     parameters = (Parameter("ppm", whole_number(-RATES_PPM[-1], RATES_PPM[-1]), default=RATES_PPM[-1], each_node=True),)
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long drifts: many long, as a wrong rate takes time to matter."""
-        return (30, 30, 40)
+    lengths = (30, 30, 40)  # a wrong rate takes time to matter
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets and the rate of each."""
@@ -133,12 +130,7 @@ class ClockStep(LastingFault):
     needs = ("step_monotonic", "partition")
     aims_at = (("region-leader", 1),)
     recovery_ms = (2_000, 4_000, 8_000)
-    parameters = (Parameter("back_ms", whole_number(1, MOST_MS), default=60_000),)
-    steps_ms: ClassVar[tuple[int, ...]] = (20_000, 30_000, 45_000, 60_000)  # to draw from
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the region, and how far the clock steps back."""
-        return {**super().draw(stream, topology), "back_ms": stream.choice(self.steps_ms)}
+    parameters = (Parameter("back_ms", whole_number(1, MOST_MS), 60_000, drawn=(20_000, 30_000, 45_000, 60_000)),)
 
     def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:  # noqa: ARG002
         """Draw a duration that is longer than an election."""
@@ -164,7 +156,7 @@ class StaleLease(ClockStep):
     """
 
     kind = "stale-lease"
-    steps_ms = (60_000,)
+    parameters = (Parameter("back_ms", whole_number(1, MOST_MS), 60_000, drawn=(60_000,)),)
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
         """Return starts and durations: one fault early in the run, and one more every 45 s while a full one fits."""

@@ -9,7 +9,6 @@ from typing import Any, ClassVar, Final
 from quorumquake.cluster.api.inside_stores import DAMAGE_FILES, Damage, FileSort
 from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Dead
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.process_faults import Kill
@@ -19,9 +18,8 @@ from quorumquake.nemesis.targets import FaultParams
 
 # A store checks the size, the index and the properties of each table when it starts. Only damaged data meets clients.
 _WAYS: Final = ("flip", "flip-data", "flip-data", "flip-data", "flip-data", "truncate", "remove")
-_COUNTS: Final = (1, 4, 32, 32)
 _SEEDS: Final = 1_000_000
-_SEED: Final = Parameter("seed", whole_number(0, _SEEDS), 0)
+_SEED: Final = Parameter("seed", whole_number(0, _SEEDS), 0, drawn=range(_SEEDS))
 
 
 class _DamageFault(StoreFault):
@@ -31,14 +29,7 @@ class _DamageFault(StoreFault):
     recovery_ms = Kill.recovery_ms
     real_ms = 25_000
     files: ClassVar[FileSort]
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return only long durations, because the store must start and then meet the damage."""
-        return (0, 0, 100)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the store, and the seed that chooses its files."""
-        return {**super().draw(stream, topology), "seed": stream.below(_SEEDS)}
+    lengths = (0, 0, 100)  # the store must start, and then meet the damage
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. Raise UsageError unless it names one store."""
@@ -73,13 +64,9 @@ class TableDamage(_DamageFault):
     files = "table"
     parameters = (
         _SEED,
-        Parameter("how", choice(*dict.fromkeys(_WAYS)), _WAYS[0]),
-        Parameter("count", whole_number(1, 1_000), 1),
+        Parameter("how", choice(*dict.fromkeys(_WAYS)), _WAYS[0], drawn=_WAYS),
+        Parameter("count", whole_number(1, 1_000), 1, drawn=(1, 4, 32, 32)),
     )
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the store, the sort of damage, and the number of files."""
-        return {**super().draw(stream, topology), "how": stream.choice(_WAYS), "count": stream.choice(_COUNTS)}
 
 
 class LogDamage(TableDamage):

@@ -10,7 +10,7 @@ from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
 from quorumquake.nemesis.found_targets import find_available_targets, find_targets
 from quorumquake.nemesis.process_faults import Kill, Pause
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams
+from quorumquake.nemesis.targets import FaultParams
 
 AFTER_START_MS: Final = (500, 2_000, 4_000, 8_000)  # while a server recovers, and before the kernel writes back
 RESERVE_MS: Final = (3_000, 6_000, 12_000)  # TiKV looks at its disk every second, and tells PD every 10 s
@@ -20,13 +20,8 @@ IOPS: Final = (5, 10, 20, 50)
 class _DiskFault(LastingFault):
     in_all = False
     recovery_ms = Pause.recovery_ms
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
-        """Return the percentages of short, middle and long faults.
-
-        A fault of several servers is never long, because nothing runs without a majority.
-        """
-        return (25, 40, 35) if plan["on"] in AT_ONE_NODE else (50, 50, 0)
+    lengths = (25, 40, 35)
+    lengths_on_several = (50, 50, 0)
 
 
 class PowerLoss(_DiskFault):
@@ -90,11 +85,7 @@ class DiskSlow(_DiskFault):
     wording = ("slow disk", "slow disks")
     needs = ("slow_disk",)
     aims_at = DiskStall.aims_at
-    parameters = (Parameter("iops", whole_number(1, 100), 10),)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the targets and their limit of writes per second."""
-        return {**super().draw(stream, topology), "iops": stream.choice(IOPS)}
+    parameters = (Parameter("iops", whole_number(1, 100), 10, drawn=IOPS),)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return effects that limit the writes per second of the targets that are running."""
@@ -111,11 +102,7 @@ class DiskFull(_DiskFault):
     aims_at = DiskStall.aims_at
     recovery_ms = Kill.recovery_ms  # the server may end
     real_ms = 15_000
-    parameters = (Parameter("reserve_ms", whole_number(0, 30_000), RESERVE_MS[0]),)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the target nodes, and ``reserve_ms``: how long their disks are nearly full before they fill up."""
-        return {**super().draw(stream, topology), "reserve_ms": stream.choice(RESERVE_MS)}
+    parameters = (Parameter("reserve_ms", whole_number(0, 30_000), RESERVE_MS[0], drawn=RESERVE_MS),)
 
     def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
         """Draw how long the disk is completely full, and add the time before that, in which it is nearly full."""

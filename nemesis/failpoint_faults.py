@@ -82,20 +82,16 @@ class Armed(Effect, frozen=True):
     @property
     def resource(self) -> Resource:
         """These failpoints on these stores, as one resource. The cluster itself handles sets that overlap."""
-        return ("failpoints", *self.nodes, *(f"{each.name}={each.action}" for each in self.points))
+        return ("failpoints", *self.nodes, *(f"{point.name}={point.action}" for point in self.points))
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Set the points."""
-        return await cast("Failpoints", faults).set_failpoints(self.nodes, self.points, on=True)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the points. The evidence says which ones fired."""
-        return await cast("Failpoints", faults).set_failpoints(self.nodes, self.points, on=False)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Set the points, or remove them; then the evidence says which ones fired."""
+        return await cast("Failpoints", faults).set_failpoints(self.nodes, self.points, on=on)
 
     @property
     def holds_down(self) -> Mapping[str, str]:
         """The stores as dead if a point panics, because they may then exit at any moment."""
-        return dict.fromkeys(self.nodes, "dead") if any(each.action == "panic" for each in self.points) else {}
+        return dict.fromkeys(self.nodes, "dead") if any(point.action == "panic" for point in self.points) else {}
 
     @property
     def label(self) -> str:
@@ -107,10 +103,7 @@ class _AtFailpoints(StoreFault):
     needs = (SET_FAILPOINTS,)
     parameters = (Parameter("points", NAMES),)
     allowed: ClassVar[tuple[str, ...]]
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long faults: none short, as some failpoints are seldom hit."""
-        return (0, 60, 40)
+    lengths = (0, 60, 40)  # some failpoints are seldom hit
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. Raise UsageError unless it names only stores and reviewed points."""

@@ -6,7 +6,7 @@ does not say how it is undone: its effects undo themselves (``nemesis.effects``)
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar
 
 import msgspec
 
@@ -17,18 +17,18 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.nemesis.effects import Effect
-from quorumquake.nemesis.given_targets import complete_targets
+from quorumquake.nemesis.given_targets import complete_key, complete_targets
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, WeightedAims, draw_targets, why_no_role, why_no_target
+from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams, WeightedAims, draw_targets, why_no_role, why_no_target
 
 # Two limits of TiKV decide what a fault can cause: a lock lives for 3 s, and an election takes 10 to 20 s.
 SHORT_MS = (1_000, 1_500, 2_000, 3_000)
 MIDDLE_MS = (4_000, 5_000, 6_000, 7_000)  # locks expire, leaders stay
 LONG_MS = (18_000, 21_000, 25_000)  # regions elect new leaders
 
-INSTANT_FAULT_S: Final = 4.0
 
 Change = Callable[[], Awaitable[Evidence]]
+Lengths = tuple[int, int, int]
 Wording = tuple[str, str]  # a noun in the singular and in the plural
 
 
@@ -57,6 +57,7 @@ class Parameter(msgspec.Struct, frozen=True):
         default: its value if a scenario has none; None: the plan then lacks it.
         each_node: whether the plan has a list with a value for each of its nodes.
         aspect: the entry of ``cluster.api.ASPECTS`` that it requires.
+        drawn: the values of which a schedule draws one; empty if it draws none, or if the fault's ``draw`` does that.
     """
 
     name: str
@@ -64,6 +65,7 @@ class Parameter(msgspec.Struct, frozen=True):
     default: Any = None
     each_node: bool = False
     aspect: str = ""
+    drawn: Sequence[Any] = ()
 
     def read(self, given: Mapping[str, Any], nodes: int, topology: Topology) -> Any:
         """Return this parameter's checked value from a scenario, or its default; None if it has neither.
@@ -86,7 +88,7 @@ class Parameter(msgspec.Struct, frozen=True):
         values = value if isinstance(value, list | tuple) else [value] * nodes
         if len(values) != nodes:
             raise UsageError(f"{self.name} needs one value for all nodes or {nodes}, one for each, not {len(values)}")
-        return [self.type.read(each, self.name) for each in values]
+        return [self.type.read(of_node, self.name) for of_node in values]
 
 
 class Fault(ABC):
@@ -99,6 +101,7 @@ class Fault(ABC):
         needs_one_of: further entries, of which it requires one and uses all that are available.
         needs_roles: the roles that the cluster's nodes must have.
         aims_at: how ``draw`` chooses the targets, each way with its weight; empty if the fault has no targets to draw.
+        aims_at_key: whether its target is the region of one key, instead of nodes.
         beyond_assumptions: whether it exceeds what TiKV promises to survive. Built-in kinds have it from their row.
         in_all: whether ``--nemesis all`` includes it, unless it is beyond the assumptions. False: only its name does.
         tried_again: whether an attempt that failed is followed by another one.
@@ -124,6 +127,7 @@ class Fault(ABC):
     needs_one_of: ClassVar[tuple[str, ...]] = ()
     needs_roles: ClassVar[tuple[str, ...]] = ()
     aims_at: ClassVar[WeightedAims] = ()
+    aims_at_key: ClassVar[bool] = False
     beyond_assumptions: ClassVar[bool] = False
     in_all: ClassVar[bool] = True
     tried_again: ClassVar[bool] = True
@@ -162,8 +166,18 @@ class Fault(ABC):
         return ""
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the parameters of one fault. By default these are only its targets, chosen by ``aims_at``."""
+        """Draw the plan of one fault: its targets, and then its parameters."""
+        return self.draw_targets(stream, topology) | self.draw_parameters(stream)
+
+    def draw_targets(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the number of a key, or nodes by ``aims_at``."""
+        if self.aims_at_key:
+            return {"key": stream.below(max(1, topology.keys))}
         return draw_targets(stream, topology, self.aims_at) if self.aims_at else {}
+
+    def draw_parameters(self, stream: Stream) -> FaultParams:
+        """Draw each parameter that has ``drawn`` values."""
+        return {parameter.name: stream.choice(parameter.drawn) for parameter in self.parameters if parameter.drawn}
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from what a scenario says of it: check the values, and add those that are missing.
@@ -171,12 +185,14 @@ class Fault(ABC):
         Raises:
             UsageError: a value is wrong.
         """
+        if self.aims_at_key:
+            return self.with_parameters(given, topology, {"key": complete_key(given, topology)})
         return self.with_parameters(given, topology, complete_targets(given, topology) if self.aims_at else {})
 
     def with_parameters(self, given: Mapping[str, Any], topology: Topology, targets: FaultParams) -> FaultParams:
         """Return ``targets`` plus the fault's ``parameters``, with checked values from ``given`` or with defaults."""
         nodes = len(targets.get("nodes", ()))
-        values = {each.name: each.read(given, nodes, topology) for each in self.parameters}
+        values = {parameter.name: parameter.read(given, nodes, topology) for parameter in self.parameters}
         return {**targets, **{name: value for name, value in values.items() if value is not None}}
 
     def max_count(self, topology: Topology) -> int | None:  # noqa: ARG002
@@ -213,9 +229,13 @@ class LastingFault(Fault):
 
     Attributes:
         immune: the states of a process in which the fault changes nothing until they end.
+        lengths: the percentages of short, middle and long faults.
+        lengths_on_several: other percentages for faults of several servers, because nothing runs without a majority.
     """
 
     immune: ClassVar[tuple[str, ...]] = ()
+    lengths: ClassVar[Lengths] = (40, 40, 20)
+    lengths_on_several: ClassVar[Lengths | None] = None
 
     def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
         """Draw a short, middle or long duration for the fault, by the shares of ``duration_percentages``."""
@@ -224,9 +244,9 @@ class LastingFault(Fault):
         durations = SHORT_MS if at < short else MIDDLE_MS if at < short + middle else LONG_MS
         return stream.choice(durations) * MILLISECOND
 
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """How many percent of such faults are short, middle and long."""
-        return (40, 40, 20)
+    def duration_percentages(self, plan: FaultParams) -> Lengths:
+        """Return how many percent of the faults with this plan are short, middle and long."""
+        return self.lengths_on_several if self.lengths_on_several and plan["on"] not in AT_ONE_NODE else self.lengths
 
     @abstractmethod
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
@@ -242,9 +262,20 @@ class InstantFault(Fault):
 
     Attributes:
         exclusive: whether no other fault starts meanwhile.
+        limit_s: the time limit of ``perform``, unless ``timeout_s`` computes one.
+        first_ns: when the first fault is due if it has ``every_ns``; sooner in a short run.
+        every_ns: from one fault to the next, beside all other faults. 0: the schedule draws the times.
     """
 
     exclusive: ClassVar[bool] = False
+    limit_s: ClassVar[float] = 4.0
+    first_ns: ClassVar[int] = 0
+    every_ns: ClassVar[int] = 0
+
+    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
+        """Return ``(start, 0)`` for a fault every ``every_ns``."""
+        starts = range(min(self.first_ns, limit_ns // 4), limit_ns, self.every_ns) if self.every_ns else ()
+        return [(start, 0) for start in starts]
 
     def exclusive_ms(self, topology: Topology) -> int:  # noqa: ARG002
         """Return for how long after this fault's start the schedule plans no other fault."""
@@ -252,7 +283,7 @@ class InstantFault(Fault):
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
         """Return the time limit of ``perform``. The nemesis multiplies it by ``Situation.timeout_factor``."""
-        return INSTANT_FAULT_S
+        return self.limit_s
 
     def waits_s(self, plan: FaultParams) -> float:  # noqa: ARG002
         """Return what a plan adds to that limit, for waits that have limits of their own."""

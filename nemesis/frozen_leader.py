@@ -1,26 +1,21 @@
 """A leader sleeps through its own replacement. When it wakes, only its lease keeps it from serving stale reads."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final, cast
+from typing import Final, cast
 
 from quorumquake.cluster.api import AIM_AT_CHANGES, DISTURB_REQUESTS, Cut, Evidence
 from quorumquake.cluster.api.faults import Aims, Place
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
-from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.system.aio import until
 from quorumquake.nemesis.aimed_faults import known_place
 from quorumquake.nemesis.effects import Paused, Severed
 from quorumquake.nemesis.fault import InstantFault
-from quorumquake.nemesis.given_targets import complete_key
 from quorumquake.nemesis.raft_triggers import sleep_ms
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
-FIRST_NS: Final = 4 * SECOND  # after the first of each other aimed fault
-EVERY_NS: Final = 45 * SECOND
 ELECTION_TICKS: Final = 40  # an election begins after at most 20, and may need a second attempt
 WRITES_MS: Final = 1_500  # for the clients to find the new leader, and to commit there
 AWAKE_MS: Final = 1_000  # less than the ticks after which a leader without followers steps down
@@ -43,22 +38,13 @@ class FrozenLeader(InstantFault):
     needs_calm = True
     follows_tick = True
     real_ms = 8_000
-
-    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Return ``(start, 0)`` in ns for a fault every ``EVERY_NS``. A due fault waits until the cluster is calm."""
-        return [(start, 0) for start in range(min(FIRST_NS, limit_ns // 4), limit_ns, EVERY_NS)]
+    aims_at_key = True
+    first_ns = 4 * SECOND  # after the first of each other aimed fault
+    every_ns = 45 * SECOND
 
     def max_count(self, topology: Topology) -> int | None:
         """Return 0 if the other replicas are no majority; otherwise None, for no limit."""
         return None if min(topology.replicas, len(topology.stores)) >= USUAL_REPLICAS else 0
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the key whose leader is frozen."""
-        return {"key": stream.below(max(1, topology.keys))}
-
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
-        """Make a plan from a scenario's values. The default is the first key."""
-        return {"key": complete_key(given, topology)}
 
     def timeout_s(self, topology: Topology) -> float:
         """Return a time limit that covers the election and the time after it."""

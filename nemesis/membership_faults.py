@@ -100,13 +100,9 @@ class Evicted(NodeEffect, frozen=True):
     acts_on = "leaders"
     stage = Stage.SCHEDULERS
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Begin the eviction."""
-        return await cast("LeaderMoves", faults).evict_leaders(self.node, on=True)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """End the eviction."""
-        return await cast("LeaderMoves", faults).evict_leaders(self.node, on=False)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Begin the eviction, or end it."""
+        return await cast("LeaderMoves", faults).evict_leaders(self.node, on=on)
 
 
 async def _restart_without_leaders(situation: Situation, node: str) -> Evidence:
@@ -169,13 +165,9 @@ class Joined(NodeEffect, frozen=True):
     stage = Stage.MEMBERSHIP
     timeout_s = 240.0  # PD moves every region to a new store, or off one that leaves
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Add the store."""
-        return await faults.add_store(self.node)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the store."""
-        return await faults.remove_store(self.node)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Add the store, or remove it."""
+        return await (faults.add_store(self.node) if on else faults.remove_store(self.node))
 
 
 class StoreReplacement(LastingFault):

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Cluster, Cut, Degradation
 from quorumquake.harness.config.option_types import choice, text, whole_number
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.links import link_words
 from quorumquake.nemesis.effects import Dead, Degraded, Severed
@@ -31,7 +31,7 @@ from quorumquake.nemesis.sides import (
     prepare_links,
 )
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, WeightedAims, draw_targets, draw_weighted, why_no_target
+from quorumquake.nemesis.targets import FaultParams, WeightedAims, draw_targets, why_no_target
 
 SHAPES = (
     ("alone", 9),  # one node is cut off from all servers
@@ -66,7 +66,7 @@ class Partition(LastingFault):
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a shape and the nodes on one side of it."""
-        shape = draw_weighted(stream, SHAPES)
+        shape = stream.choice(by_weight(dict(SHAPES)))
         if not cuts_a_link(shape, topology):
             shape = "alone"
         if shape not in SINGLE_NODE:
@@ -236,11 +236,7 @@ class Delay(_Degrading):
     wording = ("slow network", "slow networks")
     needs_one_of = ("delay", QUEUED_DELAY)
     in_all = False
-    parameters = (Parameter("delay_ms", whole_number(1, LONGEST_DELAY_MS), default=100),)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the targets and the delay."""
-        return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAYS_MS)}
+    parameters = (Parameter("delay_ms", whole_number(1, LONGEST_DELAY_MS), default=100, drawn=DELAYS_MS),)
 
 
 def _largest_zone(situation: Situation) -> tuple[str, ...]:
@@ -263,6 +259,7 @@ class ZoneLoss(LastingFault):
     in_all = False
     recovery_ms = Kill.recovery_ms
     parameters = (Parameter("zone", text("ZONE")), Parameter("how", choice(*HOW), default=HOW[0]))
+    lengths = (10, 30, 60)  # an election takes long
 
     def why_impossible(self, topology: Topology) -> str:
         """Return a reason if the cluster has no zones; otherwise empty."""
@@ -287,10 +284,6 @@ class ZoneLoss(LastingFault):
         """Return a reason if a cut would leave no server on the other side."""
         is_alone = all(len(nodes) == len(topology.servers) for nodes in topology.zones.values())
         return 'all servers are in this zone, so write how = "dead"' if is_alone and plan["how"] == "cut" else ""
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long zone losses: mostly long, to allow for elections."""
-        return (10, 30, 60)
 
     def describe_links(self, plan: FaultParams) -> str:
         """Return the links that the plan cuts, in words."""

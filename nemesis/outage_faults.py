@@ -12,14 +12,14 @@ from quorumquake.cluster.api.faults import Outages
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.disk_faults import IOPS, RESERVE_MS, DiskFull, DiskSlow
+from quorumquake.harness.core.rng import Stream, by_weight
+from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow
 from quorumquake.nemesis.effects import Dead, Effect, Filled, Paused, Severed, Slowed, Stalled
 from quorumquake.nemesis.fault import Change, Injection, LastingFault, Parameter
 from quorumquake.nemesis.found_targets import find_targets
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, draw_targets, draw_weighted
+from quorumquake.nemesis.targets import FaultParams, draw_targets
 
 _SMALLEST_GROUP: Final = 3  # in which one server is a minority
 _WEIGHTS: Final = frozendict({TIKV: 2, PD: 1})
@@ -51,8 +51,8 @@ class Outage(LastingFault):
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a store or a member of PD, mostly a leader, and the parameters."""
-        roles = [(role, _WEIGHTS[role]) for role in self.roles if not self.why_not_on(role, topology)]
-        role = draw_weighted(stream, roles) if roles else self.roles[0]
+        roles = {role: _WEIGHTS[role] for role in self.roles if not self.why_not_on(role, topology)}
+        role = stream.choice(by_weight(roles)) if roles else self.roles[0]
         return self.draw_on(role, stream, topology, leads=stream.chance(*_LEADER_CHANCE))
 
     def draw_on(self, role: str, stream: Stream, topology: Topology, *, leads: bool) -> FaultParams:
@@ -62,10 +62,6 @@ class Outage(LastingFault):
         else:
             target = {"on": "one", "nodes": [stream.choice(topology.roles[role])]}
         return target | self.draw_parameters(stream)
-
-    def draw_parameters(self, stream: Stream) -> FaultParams:  # noqa: ARG002
-        """Draw the values of ``parameters``."""
-        return {}
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. Raise a UsageError unless its target is one server, and a minority."""
@@ -135,11 +131,7 @@ class LongPartition(Outage):
     kind = "outage-partition"
     wording = ("long network failure", "long network failures")
     needs = (KEEP_OUTAGES, "partition")
-    parameters = (Parameter("lost", choice("both", "in", "out"), "both"),)
-
-    def draw_parameters(self, stream: Stream) -> FaultParams:
-        """Draw the direction in which messages are lost."""
-        return {"lost": stream.choice(("both", "both", "in", "out"))}
+    parameters = (Parameter("lost", choice("both", "in", "out"), "both", drawn=("both", "both", "in", "out")),)
 
     def effect(self, node: str, plan: FaultParams, topology: Topology) -> Effect:
         """Return the effect that cuts the server's links."""
@@ -155,11 +147,7 @@ class LongDiskStall(Outage):
     kind = "outage-disk-stall"
     wording = ("hanging disk", "hanging disks")
     needs = (KEEP_OUTAGES, "stall_disk")
-    parameters = (Parameter("log", choice("works", "hangs"), "works"),)
-
-    def draw_parameters(self, stream: Stream) -> FaultParams:
-        """Draw whether the log hangs."""
-        return {"log": stream.choice(("works", "hangs"))}
+    parameters = (Parameter("log", choice("works", "hangs"), "works", drawn=("works", "hangs")),)
 
     def effect(self, node: str, plan: FaultParams, topology: Topology) -> Effect:  # noqa: ARG002
         """Return the effect that stalls the disk."""
@@ -174,10 +162,6 @@ class LongDiskSlow(Outage):
     needs = (KEEP_OUTAGES, "slow_disk")
     parameters = DiskSlow.parameters
 
-    def draw_parameters(self, stream: Stream) -> FaultParams:
-        """Draw the limit of writes per second."""
-        return {"iops": stream.choice(IOPS)}
-
     def effect(self, node: str, plan: FaultParams, topology: Topology) -> Effect:  # noqa: ARG002
         """Return the effect that slows the disk."""
         return Slowed(node, plan["iops"])
@@ -190,10 +174,6 @@ class LongDiskFull(Outage):
     wording = ("long lack of disk space", "long lacks of disk space")
     needs = (KEEP_OUTAGES, "fill_disk")
     parameters = DiskFull.parameters
-
-    def draw_parameters(self, stream: Stream) -> FaultParams:
-        """Draw how long the disk is nearly full before it fills up."""
-        return {"reserve_ms": stream.choice(RESERVE_MS)}
 
     def effect(self, node: str, plan: FaultParams, topology: Topology) -> Effect:  # noqa: ARG002
         """Return the effect that fills the disk."""

@@ -22,13 +22,9 @@ class Commanded(Effect, frozen=True):
         """A resource named after the user's fault, which stands for whatever the fault's commands change."""
         return ("own", self.name)
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Run the user's command that starts the fault."""
-        return await cast("OwnFaults", faults).own_fault(self.name, on=True)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Run the user's command that stops the fault."""
-        return await cast("OwnFaults", faults).own_fault(self.name, on=False)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Run the user's command that starts the fault, or the one that stops it."""
+        return await cast("OwnFaults", faults).own_fault(self.name, on=on)
 
     @property
     def label(self) -> str:

@@ -1,31 +1,20 @@
 """Faults of processes: servers that are killed, stopped or frozen, and client processes that are killed."""
 
 from abc import abstractmethod
-from typing import ClassVar
 
 from quorumquake.cluster.api import KILL_CLIENT, Evidence
 from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
 from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.situation import NotApplicable, Situation
-from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams
+from quorumquake.nemesis.targets import FaultParams
 
 
 class _ProcessFault(LastingFault):
-    """The base of faults that kill, stop or freeze the processes of one or more servers.
+    """The base of faults that kill, stop or freeze the processes of one or more servers."""
 
-    Attributes:
-        single: the percentages of short, middle and long faults of one server.
-        several: these percentages for several servers. Nothing runs without a majority, so such faults are shorter.
-    """
-
-    single: ClassVar[tuple[int, int, int]]
-    several: ClassVar[tuple[int, int, int]] = (50, 50, 0)
+    lengths_on_several = (50, 50, 0)
     immune = ("dead", "paused")
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
-        """Return the shares of short, middle and long faults: ``single`` for one target, otherwise ``several``."""
-        return self.single if plan["on"] in AT_ONE_NODE else self.several
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the target nodes and the effect on each one's process.
@@ -49,7 +38,7 @@ class Kill(_ProcessFault):
     needs = ("kill",)
     aims_at = (("one", 3), ("minority", 2), ("majority", 3), ("all", 2), ("pd-leader", 2), ("region-leader", 4))
     recovery_ms = (4_000, 8_000, 12_000, 16_000)  # an election follows
-    single = (40, 35, 25)
+    lengths = (40, 35, 25)
     immune = ("dead",)
 
     def effect(self, node: str) -> Effect:
@@ -65,8 +54,8 @@ class Stop(_ProcessFault):
     needs = ("stop",)
     aims_at = Kill.aims_at
     recovery_ms = Kill.recovery_ms
-    single = (60, 25, 15)
-    several = (70, 30, 0)
+    lengths = (60, 25, 15)
+    lengths_on_several = (70, 30, 0)
 
     def effect(self, node: str) -> Effect:
         """Return the effect that stops the node's process by SIGTERM."""
@@ -81,7 +70,7 @@ class Pause(_ProcessFault):
     needs = ("pause",)
     aims_at = (("one", 3), ("minority", 2), ("stores", 1), ("pd-leader", 2), ("region-leader", 4))
     recovery_ms = (1_000, 2_000, 4_000, 8_000)
-    single = (25, 35, 40)  # a leader that is frozen past an election does not know that it was deposed
+    lengths = (25, 35, 40)  # a leader that is frozen past an election does not know that it was deposed
 
     def effect(self, node: str) -> Effect:
         """Return the effect that freezes the node's process."""

@@ -83,15 +83,14 @@ class Relayed(Effect, frozen=True):
         """The rule itself. The relay handles rules that overlap."""
         return ("raft", str(self.rule.id))
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Give the relay the rule."""
-        await cast("RaftMessages", faults).add_raft_rule(self.rule)
-        links = list(map(">".join, self.rule.links))
-        return Evidence(verified=True, measured={"region": self.rule.region or "all", "links": links})
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the rule. A rule that no message has matched counts as a fault without effect."""
-        done = msgspec.to_builtins(await cast("RaftMessages", faults).remove_raft_rule(self.rule))
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Give the relay the rule, or remove it. If no message has matched it, the fault counts as without effect."""
+        relay = cast("RaftMessages", faults)
+        if on:
+            await relay.add_raft_rule(self.rule)
+            links = list(map(">".join, self.rule.links))
+            return Evidence(verified=True, measured={"region": self.rule.region or "all", "links": links})
+        done = msgspec.to_builtins(await relay.remove_raft_rule(self.rule))
         return Evidence(verified=True, measured=done or {NO_EFFECT: "no store sent such a message"})
 
 

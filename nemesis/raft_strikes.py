@@ -93,7 +93,7 @@ class RestartInLease(Triggered):
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a key. The leader of its region stays cut off until its lease has ended."""
-        return {"key": stream.below(max(1, topology.keys)), "for_ms": topology.scaled(_LEASE_MS)}
+        return {**self.draw_targets(stream, topology), "for_ms": topology.scaled(_LEASE_MS)}
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. The default is the first key."""

@@ -59,7 +59,6 @@ class Triggered(RaftFault, InstantFault):
 
     Attributes:
         first_percent: when the first fault of this kind is due, in percent of ``every_ns``.
-        every_ns: from one fault of this kind to the next.
         holds_ms: the times from the trigger to the strike, of which the schedule draws one.
         lasts_ms: the times from the release of the messages until the strike is undone, likewise. They suit the
             tick of ``--deep``.
@@ -68,6 +67,7 @@ class Triggered(RaftFault, InstantFault):
     """
 
     wording = ("fault at a Raft message", "faults at Raft messages")
+    aims_at_key = True
     needs_majority = True
     slows = True
     follows_tick = True
@@ -84,7 +84,7 @@ class Triggered(RaftFault, InstantFault):
         Parameter("lagging", FLAG),
     )
     first_percent: ClassVar[int]
-    every_ns: ClassVar = 60 * SECOND  # four kinds take a store away, so one of them strikes every 15 s
+    every_ns = 60 * SECOND  # four kinds take a store away, so one of them strikes every 15 s
     holds_ms: ClassVar[tuple[int, ...]] = (0, 50, 500)
     lasts_ms: ClassVar[tuple[int, ...]] = (0,)
     needs_length: ClassVar[bool] = False
@@ -99,7 +99,7 @@ class Triggered(RaftFault, InstantFault):
         """Draw a key, the triggering message, the links to hold, the store to strike, and the two times."""
         moves = _OF_MOVES if topology.has_spare_store else ()
         plan = {
-            "key": stream.below(max(1, topology.keys)),
+            **self.draw_targets(stream, topology),
             "when": stream.choice((*OF_BORDERS, *moves, "vote-response")),
             "links": list(stream.choice(_DRAWN_LINKS)),
             "store": stream.choice(ENDS),

@@ -1,7 +1,6 @@
 """Faults of single requests. The clients carry them out themselves, so they need no rights on any server."""
 
 import asyncio
-from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.api import DISTURB_REQUESTS, Evidence
@@ -13,8 +12,6 @@ from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
 ROUND_MS: Final = 8_000
-EVERY_NS: Final = 10 * SECOND  # between two rounds the late requests drain, and a fault that must be alone can begin
-FIRST_NS: Final = SECOND // 2
 DRAIN_S: Final = 5.0
 
 
@@ -30,21 +27,13 @@ class Requests(InstantFault):
         Parameter("for_ms", whole_number(1, ROUND_MS), default=ROUND_MS),
         Parameter("seed", whole_number(1), default=1),
     )
+    first_ns = SECOND // 2
+    every_ns = 10 * SECOND  # between two rounds the late requests drain, and a fault that must be alone can begin
+    limit_s = ROUND_MS / 1000 + DRAIN_S
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
         """Return a plan for one period of disturbed client requests: its length, and a random seed for the clients."""
         return {"for_ms": ROUND_MS, "seed": stream.between(1, 1 << 30)}
-
-    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Return ``(start, duration)`` in ns for a round every ``EVERY_NS`` up to ``limit_ns``; the durations are 0.
-
-        So the rounds of request faults run beside all other faults.
-        """
-        return [(start, 0) for start in range(min(FIRST_NS, limit_ns // 4), limit_ns, EVERY_NS)]
-
-    def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """Return a time limit that covers one period of disturbed requests, and the arrival of the last delayed one."""
-        return ROUND_MS / 1000 + DRAIN_S
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Let the clients disturb their requests for one round; return no targets, and evidence with fault counts."""

@@ -9,7 +9,7 @@ from quorumquake.harness.config.option_types import NAMES
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.text import either
-from quorumquake.nemesis.effects import Effect, NodeEffect, Resource, Stage
+from quorumquake.nemesis.effects import Effect, NodeEffect, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
@@ -88,6 +88,7 @@ class Reconfigured(NodeEffect, frozen=True):
 
     acts_on = "settings"
     stage = Stage.INSIDE_SERVERS
+    has_own_lock = True  # a kill must not wait until a store has answered
     settings: tuple[tuple[str, SettingValue], ...]
 
     async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
@@ -95,11 +96,6 @@ class Reconfigured(NodeEffect, frozen=True):
         del before
         settings = dict(pair for each in after if isinstance(each, Reconfigured) for pair in each.settings)
         return await cast("LiveSettings", faults).change_settings(self.node, settings)
-
-    @property
-    def lock_name(self) -> Resource:
-        """Only the settings: a kill does not wait until a store has answered."""
-        return self.resource
 
 
 class SettingChange(StoreFault):
@@ -110,10 +106,7 @@ class SettingChange(StoreFault):
     needs = (CHANGE_SETTINGS,)
     aims_at = (("stores", 3), ("region-leader", 1))
     parameters = (Parameter("settings", NAMES),)
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long faults. A store applies some values only at a tick."""
-        return (10, 80, 10)
+    lengths = (10, 80, 10)  # a store applies some values only at a tick
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores and some settings, each as ``KEY=VALUE``."""

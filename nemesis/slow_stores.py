@@ -1,17 +1,14 @@
 """A store or a member of PD is slow: each of its syncs takes longer, or it gets little CPU time."""
 
-from collections.abc import Mapping
-from typing import Any, Final, cast
+from typing import Final, cast
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU, CpuShares, Syncs
 from quorumquake.harness.config.option_types import whole_number
-from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Harm, Resource, Stage
+from quorumquake.nemesis.effects import Stage
 from quorumquake.nemesis.effects.base import GradedEffect
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.found_targets import find_available_targets
-from quorumquake.nemesis.given_targets import complete_targets
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
 from quorumquake.nemesis.targets import FaultParams
@@ -22,16 +19,8 @@ PERCENT: Final = (2, 5, 10)  # of one core
 
 class _SlowStoreEffect(GradedEffect, frozen=True):
     stage = Stage.DISKS  # before the processes, which a limit on the CPU would keep from stopping in time
-
-    @property
-    def harm(self) -> Harm:
-        """The node is weak."""
-        return Harm(weak=[self.node])
-
-    @property
-    def lock_name(self) -> Resource:
-        """Only this resource: the effect follows a server that restarts."""
-        return self.resource
+    makes_node = "weak"
+    has_own_lock = True  # the effect follows a server that restarts
 
 
 class SyncsDelayed(_SlowStoreEffect, frozen=True):
@@ -45,13 +34,9 @@ class SyncsDelayed(_SlowStoreEffect, frozen=True):
         """The longer delay is worse."""
         return self.delay_ms
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Delay the syncs."""
-        return await cast("Syncs", faults).delay_syncs(self.node, self.delay_ms)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the delay."""
-        return await cast("Syncs", faults).delay_syncs(self.node, 0)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Delay the syncs, or remove the delay."""
+        return await cast("Syncs", faults).delay_syncs(self.node, self.delay_ms if on else 0)
 
 
 class Starved(_SlowStoreEffect, frozen=True):
@@ -65,13 +50,9 @@ class Starved(_SlowStoreEffect, frozen=True):
         """The smaller share is worse."""
         return -self.percent
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Set the limit."""
-        return await cast("CpuShares", faults).limit_cpu(self.node, self.percent)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the limit."""
-        return await cast("CpuShares", faults).limit_cpu(self.node, 0)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Set the limit, or remove it."""
+        return await cast("CpuShares", faults).limit_cpu(self.node, self.percent if on else 0)
 
 
 class _SlowServer(StoreFault):
@@ -82,10 +63,6 @@ class _SlowServer(StoreFault):
     def target_roles(self, topology: Topology) -> list[str]:
         """Return all roles."""
         return list(topology.roles)
-
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
-        """Make a plan from a scenario's values."""
-        return self.with_parameters(given, topology, complete_targets(given, topology))
 
     def running_targets(self, plan: FaultParams, situation: Situation) -> list[str]:
         """Return the running targets, as ``find_available_targets`` does. PD never stands in for a store."""
@@ -100,11 +77,7 @@ class DiskLatency(_SlowServer):
     kind = "disk-latency"
     wording = ("period of slow syncs", "periods of slow syncs")
     needs = (DELAY_SYNCS,)
-    parameters = (Parameter("delay_ms", whole_number(1, 10_000), 10),)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the target store and the delay."""
-        return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAY_MS)}
+    parameters = (Parameter("delay_ms", whole_number(1, 10_000), 10, drawn=DELAY_MS),)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return an effect for each target that runs."""
@@ -119,11 +92,7 @@ class CpuStarve(_SlowServer):
     wording = ("period without enough CPU", "periods without enough CPU")
     needs = (LIMIT_CPU,)
     slows = True
-    parameters = (Parameter("percent", whole_number(1, 100), 5),)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the target store and its share."""
-        return {**super().draw(stream, topology), "percent": stream.choice(PERCENT)}
+    parameters = (Parameter("percent", whole_number(1, 100), 5, drawn=PERCENT),)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return an effect for each target that runs."""

@@ -5,11 +5,10 @@ from typing import Final, cast
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.backups import DISTURB_STORAGE, BackupStorage
 from quorumquake.harness.config.option_types import choice, whole_number
-from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Harm, Resource, Stage
+from quorumquake.nemesis.effects import Harm, Stage
 from quorumquake.nemesis.effects.base import GradedEffect
 from quorumquake.nemesis.fault import Injection, Parameter
-from quorumquake.nemesis.situation import Situation, Topology
+from quorumquake.nemesis.situation import Situation
 from quorumquake.nemesis.store_fault import StoreFault
 from quorumquake.nemesis.targets import FaultParams
 
@@ -19,16 +18,12 @@ _DELAYS_MS: Final = (500, 1_000, 3_000)  # a pause of the store waits for a dela
 
 class _StorageEffect(GradedEffect, frozen=True):
     stage = Stage.INSIDE_SERVERS
+    has_own_lock = True  # a kill must not wait for a test write
 
     @property
     def harm(self) -> Harm:
         """An empty harm, which excuses no stall: a store must go on serving without its backups."""
         return Harm()
-
-    @property
-    def lock_name(self) -> Resource:
-        """The lock of the store's folder, and not of its node, so that a kill does not wait for a test write."""
-        return self.resource
 
 
 class StorageBlocked(_StorageEffect, frozen=True):
@@ -37,13 +32,9 @@ class StorageBlocked(_StorageEffect, frozen=True):
     acts_on = "storage"
     how: str
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Block the folder."""
-        return await cast("BackupStorage", faults).block_storage(self.node, self.how)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Give the folder back."""
-        return await cast("BackupStorage", faults).block_storage(self.node, "")
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Block the folder, or give it back."""
+        return await cast("BackupStorage", faults).block_storage(self.node, self.how if on else "")
 
 
 class StorageSlowed(_StorageEffect, frozen=True):
@@ -57,13 +48,9 @@ class StorageSlowed(_StorageEffect, frozen=True):
         """The longer delay is worse."""
         return self.delay_ms
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Begin the delay."""
-        return await cast("BackupStorage", faults).slow_storage(self.node, self.delay_ms)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """End the delay."""
-        return await cast("BackupStorage", faults).slow_storage(self.node, 0)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Begin the delay, or end it."""
+        return await cast("BackupStorage", faults).slow_storage(self.node, self.delay_ms if on else 0)
 
 
 class StorageFault(StoreFault):
@@ -74,17 +61,10 @@ class StorageFault(StoreFault):
     needs = (DISTURB_STORAGE,)
     aims_at = (("stores", 1), ("region-leader", 1))
     parameters = (
-        Parameter("how", choice(*_WAYS), default=_WAYS[0]),
-        Parameter("delay_ms", whole_number(1, max(_DELAYS_MS)), default=_DELAYS_MS[1]),
+        Parameter("how", choice(*_WAYS), default=_WAYS[0], drawn=_WAYS),
+        Parameter("delay_ms", whole_number(1, max(_DELAYS_MS)), default=_DELAYS_MS[1], drawn=_DELAYS_MS),
     )
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long faults. Only a long one is sure to meet a flush."""
-        return (0, 30, 70)
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the target stores, and what happens to their folder."""
-        return {**super().draw(stream, topology), "how": stream.choice(_WAYS), "delay_ms": stream.choice(_DELAYS_MS)}
+    lengths = (0, 30, 70)  # only a long fault is sure to meet a flush
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return an effect for each target store that runs."""

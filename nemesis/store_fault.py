@@ -21,15 +21,16 @@ class StoreFault(LastingFault):
         """Return the role of stores."""
         return [TIKV]
 
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+    def draw_targets(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores. The aim ``one`` is a random store."""
-        plan = super().draw(stream, topology)
+        plan = super().draw_targets(stream, topology)
         return {**plan, "nodes": [stream.choice(topology.stores)]} if plan["on"] == "one" else plan
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
-        """Make a plan from a scenario's values. Raise UsageError unless it names only stores."""
+        """Make a plan from a scenario's values. Raise UsageError unless its nodes have ``target_roles``."""
         plan = super().complete(given, topology)
-        if others := [node for node in plan["nodes"] if node not in topology.stores]:
+        allowed = [node for role in self.target_roles(topology) for node in topology.roles.get(role, ())]
+        if others := [node for node in plan["nodes"] if node not in allowed]:
             raise UsageError(f"only stores have this fault, and {others[0]} is none")
         return plan
 

@@ -51,23 +51,13 @@ def why_no_role(role: str, topology: Topology) -> str:
     return "" if role in topology.roles else f"the cluster has no node with the role {role}"
 
 
-def draw_weighted[Word: str](stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
-    """Draw one of the words according to the weights."""
-    at = stream.below(sum(weight for _, weight in weights))
-    for word, weight in weights:
-        at -= weight
-        if at < 0:
-            return word
-    raise AssertionError("the weights add up")
-
-
 def draw_targets(stream: Stream, topology: Topology, aims: WeightedAims) -> FaultParams:
     """Draw a target selector, such as ``region-leader``, from the weighted ``aims``, and nodes for it.
 
     Return a plan with the selector as ``on``, the ``nodes``, and a ``key`` if it refers to a region. Selectors for
     which the cluster has no nodes are left out.
     """
-    on = draw_weighted(stream, [(aim, weight) for aim, weight in aims if not why_no_target(aim, topology)])
+    on: Aim = stream.choice([aim for aim, weight in aims if not why_no_target(aim, topology) for _ in range(weight)])
     if on in AT_REGION and not topology.keys:
         on = "one"
     plan: FaultParams = {"on": on, "nodes": _draw_nodes(stream, topology, on)}

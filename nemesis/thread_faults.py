@@ -8,7 +8,7 @@ from quorumquake.cluster.api.inside_stores import SLOW_THREADS, Threads
 from quorumquake.harness.config.option_types import NAMES, choice, whole_number
 from quorumquake.harness.core.errors import require_names
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Effect, Harm, NodeEffect, Resource, Stage
+from quorumquake.nemesis.effects import Effect, NodeEffect, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault, require_single_hold
@@ -43,6 +43,8 @@ class Lagging(NodeEffect, frozen=True):
 
     acts_on = "threads"
     stage = Stage.INSIDE_SERVERS
+    makes_node = "weak"
+    has_own_lock = True  # the stalls follow a server that restarts
     pools: tuple[str, ...]
     stall_ms: int
     stalls: str = "uniform"
@@ -54,16 +56,6 @@ class Lagging(NodeEffect, frozen=True):
         pools = [pool for each in in_force for pool in each.pools]
         newest = in_force[-1] if in_force else self
         return await cast("Threads", faults).slow_threads(self.node, pools, newest.stall_ms, newest.stalls)
-
-    @property
-    def harm(self) -> Harm:
-        """The node is weak."""
-        return Harm(weak=[self.node])
-
-    @property
-    def lock_name(self) -> Resource:
-        """Only the threads: the stalls follow a server that restarts."""
-        return self.resource
 
 
 class SlowThreads(StoreFault):
@@ -78,14 +70,11 @@ class SlowThreads(StoreFault):
         Parameter("stall_ms", whole_number(10, 5_000), STALL_MS[1]),
         Parameter("stalls", choice("uniform", "logarithmic", "hold")),
     )
-
-    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Return the percentages of short, middle and long faults: few long ones, so that many pools get a turn."""
-        return (0, 90, 10)
+    lengths = (0, 90, 10)  # with few long ones, many pools get a turn
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores, a pool that serves requests, another pool, and the longest stall."""
-        pools = [stream.choice(each) for each in _DRAWN]
+        pools = [stream.choice(group) for group in _DRAWN]
         return {**super().draw(stream, topology), "pools": pools, "stall_ms": stream.choice(STALL_MS)}
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:

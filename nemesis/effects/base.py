@@ -9,7 +9,7 @@ fields must be enough to undo the effect in another process.
 
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
-from typing import Any, ClassVar, Final, NamedTuple, cast
+from typing import Any, ClassVar, Final, Literal, NamedTuple, cast
 
 import msgspec
 
@@ -50,7 +50,7 @@ class Harm(NamedTuple):
 
 
 class Effect(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
-    """A change of one resource of a cluster. A subclass defines ``resource``, ``apply`` and ``undo``.
+    """A change of one resource of a cluster. A subclass defines ``resource`` and ``switch``.
 
     Each method that changes the cluster also verifies the change, and returns what it measured.
 
@@ -76,22 +76,18 @@ class Effect(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
         """The resource that the effect acts on."""
         raise NotImplementedError
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Put the resource into the state of this effect."""
-        raise NotImplementedError
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Put the resource into its normal state. This must be harmless if the resource is normal."""
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Put the resource into the state of this effect, or into its normal state, which it may have already."""
         raise NotImplementedError
 
     async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
         """Bring the resource from the state of the effects ``before`` to that of the effects ``after``.
 
         Both list the oldest first. By default the latest effect wins. Effects that add up override this method instead
-        of ``apply`` and ``undo``. After an error, the resource is in either state.
+        of ``switch``. After an error, the resource is in either state.
         """
         del before
-        return await (after[-1].apply(faults) if after else self.undo(faults))
+        return await (after[-1] if after else self).switch(faults, on=bool(after))
 
     async def reset(self, faults: Faults, effects: Sequence[Effect]) -> Evidence:
         """Make the resource normal after a crash of the harness. The journal has ``effects``, applied or not."""
@@ -119,9 +115,17 @@ class Effect(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
 
 
 class NodeEffect(Effect, frozen=True):
-    """An effect on one resource of one node. ``acts_on`` names the kind of resource."""
+    """An effect on one resource of one node.
+
+    Attributes:
+        acts_on: the kind of resource.
+        makes_node: its ``harm``; None if that is not known.
+        has_own_lock: whether it changes independently of the node's restarts, so that neither waits for the other.
+    """
 
     acts_on: ClassVar[str]
+    makes_node: ClassVar[Literal["gone", "weak"] | None] = None
+    has_own_lock: ClassVar[bool] = False
     node: str
 
     @property
@@ -130,9 +134,16 @@ class NodeEffect(Effect, frozen=True):
         return (self.acts_on, self.node)
 
     @property
+    def harm(self) -> Harm | None:
+        """The node, as ``makes_node`` says."""
+        if self.makes_node is None:
+            return None
+        return Harm(gone=[self.node]) if self.makes_node == "gone" else Harm(weak=[self.node])
+
+    @property
     def lock_name(self) -> Resource | str:
-        """The node's name. All resources of a node share one lock, because a restart resets several of them."""
-        return self.node
+        """Usually the node's name: its resources share one lock, because a restart resets several of them."""
+        return self.resource if self.has_own_lock else self.node
 
     @property
     def label(self) -> str:
@@ -155,10 +166,10 @@ class GradedEffect(NodeEffect, frozen=True):
             for effects in (before, after)
         )
         if new is None:
-            return await self.undo(faults)
+            return await self.switch(faults, on=False)
         if old and old.grade == new.grade:
             return Evidence(verified=True, measured={self.acts_on: "stays so, another fault holds it"})
-        return await new.apply(faults)
+        return await new.switch(faults, on=True)
 
 
 async def reconcile(faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:

@@ -17,13 +17,9 @@ class Skewed(NodeEffect, frozen=True):
     offset_ns: int
     period_ns: int = 0
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Set the wrong time."""
-        return await faults.skew(self.node, self.offset_ns)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Set the true time."""
-        return await faults.skew(self.node, 0)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Set the wrong time, or the true one."""
+        return await faults.skew(self.node, self.offset_ns if on else 0)
 
 
 class Drifting(NodeEffect, frozen=True):
@@ -33,13 +29,9 @@ class Drifting(NodeEffect, frozen=True):
     stage = Stage.CLOCKS
     ppm: int
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Set the wrong rate."""
-        return await faults.drift(self.node, self.ppm)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Set the true rate."""
-        return await faults.drift(self.node, 0)
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Set the wrong rate, or the true one."""
+        return await faults.drift(self.node, self.ppm if on else 0)
 
 
 class Stepped(NodeEffect, frozen=True):

@@ -4,7 +4,7 @@ from typing import cast
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.faults import Outages
-from quorumquake.nemesis.effects.base import GradedEffect, Harm, Stage
+from quorumquake.nemesis.effects.base import GradedEffect, Stage
 
 
 class Stalled(GradedEffect, frozen=True):
@@ -12,6 +12,7 @@ class Stalled(GradedEffect, frozen=True):
 
     acts_on = "disk-access"
     stage = Stage.STALLED_DISKS
+    makes_node = "gone"
     with_log: bool = False
 
     @property
@@ -19,20 +20,11 @@ class Stalled(GradedEffect, frozen=True):
         """A stall of the log too is worse."""
         return self.with_log
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Block the writes."""
-        if self.with_log:
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Block the writes, or let them go on."""
+        if on and self.with_log:
             return await cast("Outages", faults).stall_disk_and_log(self.node)
-        return await faults.stall_disk(self.node, True)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Let the writes go on."""
-        return await faults.stall_disk(self.node, False)
-
-    @property
-    def harm(self) -> Harm:
-        """The node is gone."""
-        return Harm(gone=[self.node])
+        return await faults.stall_disk(self.node, on)
 
 
 class Slowed(GradedEffect, frozen=True):
@@ -40,6 +32,7 @@ class Slowed(GradedEffect, frozen=True):
 
     acts_on = "disk-speed"
     stage = Stage.DISKS
+    makes_node = "weak"
     iops: int
 
     @property
@@ -47,18 +40,9 @@ class Slowed(GradedEffect, frozen=True):
         """The lower limit is worse."""
         return -self.iops
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Set the limit."""
-        return await faults.slow_disk(self.node, self.iops)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Remove the limit."""
-        return await faults.slow_disk(self.node, 0)
-
-    @property
-    def harm(self) -> Harm:
-        """The node is weak."""
-        return Harm(weak=[self.node])
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Set the limit, or remove it."""
+        return await faults.slow_disk(self.node, self.iops if on else 0)
 
 
 class Filled(GradedEffect, frozen=True):
@@ -66,17 +50,9 @@ class Filled(GradedEffect, frozen=True):
 
     acts_on = "disk-space"
     stage = Stage.DISKS
+    makes_node = "weak"
     reserve_ms: int
 
-    async def apply(self, faults: Faults) -> Evidence:
-        """Fill the disk."""
-        return await faults.fill_disk(self.node, True, self.reserve_ms)
-
-    async def undo(self, faults: Faults) -> Evidence:
-        """Free the disk."""
-        return await faults.fill_disk(self.node, False, 0)
-
-    @property
-    def harm(self) -> Harm:
-        """The node is weak."""
-        return Harm(weak=[self.node])
+    async def switch(self, faults: Faults, *, on: bool) -> Evidence:
+        """Fill the disk, or free it."""
+        return await faults.fill_disk(self.node, on, self.reserve_ms if on else 0)

@@ -15,6 +15,7 @@ class ProcessEffect(NodeEffect, frozen=True):
 
     acts_on = "process"
     stage = Stage.PROCESSES
+    makes_node = "gone"
 
     async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
         """Kill, pause, resume or start the process; damage, retire or readmit the server."""
@@ -74,7 +75,7 @@ class Dead(ProcessEffect, frozen=True):
     @property
     def harm(self) -> Harm | None:
         """The node is gone. A damaged store may still lead regions, so its harm is not known."""
-        return None if self.damage else Harm(gone=[self.node])
+        return None if self.damage else super().harm
 
     @property
     def holds_down(self) -> Mapping[str, str]:
@@ -84,11 +85,6 @@ class Dead(ProcessEffect, frozen=True):
 
 class Paused(ProcessEffect, frozen=True):
     """The node's process is frozen."""
-
-    @property
-    def harm(self) -> Harm:
-        """The node is gone."""
-        return Harm(gone=[self.node])
 
     @property
     def holds_down(self) -> Mapping[str, str]:

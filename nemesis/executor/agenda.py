@@ -66,23 +66,17 @@ class Agenda:
         entry = AgendaEntry(time, not stop, op, outcome)
         bisect.insort(self._stops if stop else self._starts, entry, key=_ORDER)
 
-    def stop_now(self) -> None:
-        """Make all stops due."""
-        self._stops = sorted((entry._replace(time=0) for entry in self._stops), key=_ORDER)
-
-    def advance_stop(self, outcome: Outcome, time: int) -> None:
-        """Move the stop of one fault to this time, if it is planned and later."""
-        moved = (stop._replace(time=min(stop.time, time)) if stop.outcome is outcome else stop for stop in self._stops)
-        self._stops = sorted(moved, key=_ORDER)
+    def stop_by(self, time: int, only: Outcome | None = None) -> None:
+        """Move all later stops to this time, or ``only`` that of one step."""
+        for place, stop in enumerate(self._stops):
+            if stop.time > time and only in (None, stop.outcome):
+                self._stops[place] = stop._replace(time=time)
+        self._stops.sort(key=_ORDER)
 
     def drop_starts(self) -> None:
         """Remove all starts."""
         self._starts.clear()
         self._queues.clear()
-
-    def stop_by(self, time: int) -> None:
-        """Move all later stops to this time."""
-        self._stops = [stop._replace(time=time) if stop.time > time else stop for stop in self._stops]
 
     def due(self, now: int, is_too_late: Callable[[AgendaEntry], bool]) -> list[AgendaEntry]:
         """Discard the starts that are too late; return the due stops and the first due start of each queue, by time."""

@@ -87,11 +87,11 @@ class Executor:
         if duration < outcome.fault.duration and not outcome.why_failed:
             outcome.fault = replace(outcome.fault, duration=duration)
             if outcome.injected_at is not None:
-                self._agenda.advance_stop(outcome, max(outcome.fault.stop, outcome.injected_at + SHORTEST_NS))
+                self._agenda.stop_by(max(outcome.fault.stop, outcome.injected_at + SHORTEST_NS), only=outcome)
 
     def end_all(self) -> None:
         """Undo all faults in force now."""
-        self._agenda.stop_now()
+        self._agenda.stop_by(0)
 
     def abort(self) -> None:
         """Undo all faults now, or as soon as they are in force, and start no other."""

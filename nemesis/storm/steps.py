@@ -12,15 +12,14 @@ from quorumquake.harness.records.storm.steps import StormStep
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.regions import RangeRegions
 
-_ROLES: Final[frozendict[str, tuple[Role | None, ...]]] = (
-    frozendict({  # the roles that each kind of step gives its stores
-        "voter": ("voter",),
-        "learner": ("learner",),
-        "remove": (None,),
-        "move": (None, "voter"),
-        "swap": ("learner", "voter"),
-    })
-)
+# The roles that each kind of step gives its stores.
+_ROLES: Final[frozendict[str, tuple[Role | None, ...]]] = frozendict({
+    "voter": ("voter",),
+    "learner": ("learner",),
+    "remove": (None,),
+    "move": (None, "voter"),
+    "swap": ("learner", "voter"),
+})
 _PROPOSAL_S: Final = 0.5  # until a leader has proposed what PD has ordered
 # With ``cluster/tikv/settings/storm.py``, a leader discards entries that a follower lacks after so many, and this time.
 _TRUNCATING_WRITES: Final = 13
