@@ -16,9 +16,7 @@ from quorumquake.harness.config.options import RUNNING_CODE, SERVERS
 from quorumquake.harness.config.public_options import public_options
 from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.history.run_folder import (
-    RunFolder,
-)
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.own_code import WORKLOAD, code_in, has_receipt, naming, require_named, write_receipt
 from quorumquake.harness.stored.searches import TALLY
 from quorumquake.harness.stored.tallies import TALLY_FILE
@@ -87,7 +85,7 @@ def continued[T: Tally](
     tally = read_tally(folder, type_)
     if not has_receipt(_as_stored(folder, tally)):
         with naming([workload or ""]):
-            require_named(tally.code_named(), typed, f"the search in {folder}", "name it: `explore {} --resume ...`")
+            require_named(tally.code_named(), typed, f"the search in {folder}", "name {} before --resume")
     changed = {name: typed[name] for name in _MAY_CHANGE if name in typed}
     tally.given = read_options(tally.given | changed, fixed, f"{folder / TALLY}: ")
     for name, placeholder in RUNNING_CODE.items():

@@ -199,7 +199,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     if cluster not in (None, SIMULATED, NEW_IN_DOCKER):
         raise UsageError(f"explore cannot search {cluster}, which the TOML file names: give {DOCKER} or {SIM}")
     if folder := typed.get("resume"):
-        cluster = load("explore.folder").cluster_to_continue(Path(folder), cluster)
+        cluster = load("explore.search").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
         return load("explore.rounds.command").explore_in_docker(workload, typed, junit)
     if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff", "jobs", "dry-run") if name in typed]:

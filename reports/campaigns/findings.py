@@ -1,22 +1,24 @@
 """The findings of a search or a suite, as blocks of its document."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
-from quorumquake.reports.document.model import Block, Command, Level, Note, Text, plain
+from quorumquake.reports.document.model import Block, Command, Level, Note, Text
 from quorumquake.reports.words.advice import advice_on
 from quorumquake.reports.words.known_matches import KnownEntry
 
 
-def finding_notes(findings: Sequence[ListedFinding]) -> Iterator[Note]:
-    """Yield a sentence for each finding, new ones first. The first screen leaves out the accepted ones."""
-    for listed in new_first(findings):
+def finding_notes(findings: Sequence[ListedFinding], anchors: Sequence[str] = ()) -> Iterator[Note]:
+    """Yield a sentence for each finding, new ones first. The first screen leaves out the accepted ones.
+
+    On the page, each sentence links to its entry in ``anchors``, which has the order of ``new_first``.
+    """
+    for listed, anchor in zip(new_first(findings), anchors or [""] * len(findings), strict=True):
         like = listed.finding.recognised.brief if listed.finding.recognised and not listed.is_accepted else ""
         extent = listed.extent + (", only reported" if listed.finding.only_reported else "")
-        text = f"{listed.sentence} ({'; '.join(filter(None, (extent, like)))})"
+        text = Text(f"{listed.sentence} ({'; '.join(filter(None, (extent, like)))})", link=anchor and f"#{anchor}")
         yield Note(listed.status, text, level=Level.SUMMARY if listed.is_accepted else Level.SCREEN)
 
 
@@ -41,12 +43,6 @@ def leading_finding(findings: Sequence[ListedFinding], code: ExitCode) -> Iterat
     if code == ExitCode.UNKNOWN:
         yield Note("next", advice_on(first.finding.doubts)[0])
     yield Command("repeat", first.repeat)
-
-
-def linked_notes(findings: Sequence[ListedFinding], anchors: Sequence[str]) -> Iterator[Note]:
-    """Yield ``finding_notes`` with links to the sections on the findings. ``anchors`` follows ``new_first``."""
-    for note, anchor in zip(finding_notes(findings), anchors, strict=True):
-        yield replace(note, text=Text(plain(note.text, Level.PAGE), link=anchor and f"#{anchor}"))
 
 
 def _known_words(known: KnownEntry, where: str) -> str:

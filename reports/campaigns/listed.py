@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.anomalies import ANOMALIES
@@ -31,6 +31,7 @@ class ListedFinding(NamedTuple):
         folder: the folder with its evidence; empty if the search has kept none.
         is_accepted: whether ``--known`` or ``--only-new`` accepts it.
         is_planted: whether its trials had a planted bug. It then says nothing about TiKV.
+        facts: what its section on the page adds, such as the rounds that had it.
     """
 
     finding: Finding
@@ -40,6 +41,7 @@ class ListedFinding(NamedTuple):
     folder: str = ""
     is_accepted: bool = False
     is_planted: bool = False
+    facts: Mapping[str, str] = frozendict()
 
     @property
     def status(self) -> str:
@@ -97,16 +99,12 @@ class ListedFinding(NamedTuple):
         return f"{count(self.finding.steps, 'step')}, {self.where}" if self.finding.steps else self.where
 
 
-def list_order(findings: Sequence[ListedFinding]) -> list[int]:
-    """Return the indices of the findings, sorted by status, then by anomaly, then by the length of their programs."""
+def new_first(findings: Sequence[ListedFinding]) -> list[ListedFinding]:
+    """Sort the findings by status, the new ones first, then by anomaly, then by the length of their programs."""
     groups = [(listed.status, listed.finding.name) for listed in findings]
 
-    def place(at: int) -> tuple[int, int, float]:
-        return _STATUSES.index(groups[at][0]), groups.index(groups[at]), findings[at].finding.steps or math.inf
+    def place(listed: ListedFinding) -> tuple[int, int, float]:
+        group = groups.index((listed.status, listed.finding.name))
+        return _STATUSES.index(listed.status), group, listed.finding.steps or math.inf
 
-    return sorted(range(len(findings)), key=place)
-
-
-def new_first(findings: Sequence[ListedFinding]) -> list[ListedFinding]:
-    """Return the findings in the order of ``list_order``, which puts the new ones first."""
-    return [findings[at] for at in list_order(findings)]
+    return sorted(findings, key=place)

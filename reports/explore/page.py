@@ -2,18 +2,19 @@
 
 import contextlib
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from urllib.parse import quote
 
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.finding import FAILED, UNKNOWN
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.history.run_folder import REPORT, read_regular
 from quorumquake.reports.campaigns.cases import own_code, search_case
-from quorumquake.reports.campaigns.findings import leading_finding, linked_notes
+from quorumquake.reports.campaigns.findings import finding_notes, leading_finding
 from quorumquake.reports.campaigns.listed import ListedFinding, new_first
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.document.model import (
@@ -26,33 +27,59 @@ from quorumquake.reports.document.model import (
     Paragraph,
     Section,
     Text,
+    facts,
     file_link,
 )
 from quorumquake.reports.document.publish import write_page
-from quorumquake.reports.document.screen import REST
+from quorumquake.reports.document.screen import REST, REST_WITHOUT_REPORT
 from quorumquake.reports.index.page import INDEX, find_runs, write_index
 from quorumquake.reports.index.rows import IndexRow
 from quorumquake.reports.story.proofs import anchor_of
 from quorumquake.reports.terminal.console import say
 
 
-def finding_blocks(findings: Sequence[ListedFinding], code: ExitCode) -> list[Block]:
-    """Return the leading finding, and a link to ``finding_sections`` for each finding that is not accepted."""
-    anchors = [f"finding-{number}" for number in range(1, len(findings) + 1)]
-    notes = [note for note in linked_notes(findings, anchors) if note.level == Level.SCREEN]
-    return [*leading_finding(findings, code), *notes]
+def search_document(
+    headline: str,
+    code: ExitCode,
+    findings: Sequence[ListedFinding],
+    blocks: Sequence[Block],
+    *,
+    seed: int,
+    folder: str,
+    caveats: Sequence[str] = (),
+) -> Document:
+    """Return the document of the search in ``folder``: its findings, around the ``blocks`` on what it has tested.
+
+    ``caveats`` say what a valid verdict leaves unchecked.
+    """
+    notes = finding_notes(findings, [f"finding-{number}" for number in range(1, len(findings) + 1)])
+    blocks = [
+        *leading_finding(findings, code),
+        *(note for note in notes if note.level == Level.SCREEN),  # an accepted finding has the note of its entry
+        *(block for block in blocks if not isinstance(block, Section)),
+        Command("continue", folder and command_text("explore", "--resume", folder)),
+        *finding_sections(findings, folder),
+        *(block for block in blocks if isinstance(block, Section)),
+    ]
+    return Document(
+        headline,
+        code,
+        blocks,
+        cases=_cases(findings, code, headline, caveats),
+        about=["explore", f"seed {seed}"],
+        footer=REST_WITHOUT_REPORT,
+        bugs=[listed.finding.recognised for listed in findings],
+    )
 
 
-def finding_sections(
-    findings: Sequence[ListedFinding], folder: str, remarks: Mapping[tuple[str, str, str], Sequence[Block]]
-) -> Iterator[Section]:
-    """Yield a section on each finding of the search in ``folder``. ``remarks`` has more blocks, by ``Finding.key``."""
+def finding_sections(findings: Sequence[ListedFinding], folder: str) -> Iterator[Section]:
+    """Yield a section on each finding of the search in ``folder``."""
     for number, listed in enumerate(new_first(findings), start=1):
         finding = listed.finding
         blocks = [
             Paragraph(upper_first(finding.summary)),
             Paragraph(finding.recognised.sentence if finding.recognised else ""),
-            *remarks.get(finding.key, ()),
+            *facts(listed.facts),
             Command("repeat", listed.repeat),
             *_report_on(listed, folder),
         ]
@@ -61,13 +88,8 @@ def finding_sections(
         yield Section(title, blocks, anchor=f"finding-{number}", gist=gist, level=Level.SUMMARY)
 
 
-def explore_cases(
-    findings: Sequence[ListedFinding], code: ExitCode, headline: str, caveats: Sequence[str] = ()
-) -> list[Case]:
-    """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself.
-
-    ``caveats`` say what a valid verdict leaves unchecked.
-    """
+def _cases(findings: Sequence[ListedFinding], code: ExitCode, headline: str, caveats: Sequence[str]) -> list[Case]:
+    """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
     failing = [
         listed
         for listed in new_first(findings)

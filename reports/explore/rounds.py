@@ -19,6 +19,11 @@ NOT_MEASURED: Final = "no changed line of --diff was measured"
 NOT_SEEN: Final = "no changed line of --diff is known to have run"
 
 
+def round_numbers(numbers: list[int]) -> str:
+    """Return ``round 3`` or ``rounds 3 and 5``."""
+    return f"{'round' if len(numbers) == 1 else 'rounds'} {listed([str(number) for number in numbers])}"
+
+
 class RoundProgress(msgspec.Struct, frozen=True):
     """One round, and the number of its states that no earlier round of the search had reached."""
 
@@ -106,7 +111,13 @@ class RoundsFinding(msgspec.Struct, frozen=True):
             self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps, self.doubts
         )
         where = f"in {count(len(self.rounds), 'round')}"
-        return ListedFinding(finding, self.code, where, self.repeat, self.folder, is_planted=is_planted)
+        compared = count(self.compared, "valid round")
+        traits = listed([f"{shared.trait} (in {shared.valid_rounds} of {compared})" for shared in self.shared])
+        facts = {
+            "found in": round_numbers(self.rounds),
+            "shared": traits and f"All these rounds had this, which is unlikely by chance: {traits}",
+        }
+        return ListedFinding(finding, self.code, where, self.repeat, self.folder, is_planted=is_planted, facts=facts)
 
 
 class RoundsSummary(msgspec.Struct, frozen=True):

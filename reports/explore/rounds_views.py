@@ -2,8 +2,8 @@
 
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 
-from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.text import count, length, listed
@@ -15,20 +15,14 @@ from quorumquake.reports.campaigns.listed import ListedFinding, new_first
 from quorumquake.reports.campaigns.many_runs import losses_words
 from quorumquake.reports.campaigns.trial import verdict_counts
 from quorumquake.reports.document.lists import first_names, verified_faults
-from quorumquake.reports.document.model import Block, Command, Document, Fact, Level, Note, Text, file_link
-from quorumquake.reports.document.screen import REST_WITHOUT_REPORT
+from quorumquake.reports.document.model import Command, Document, Fact, Level, Note, Text, file_link
 from quorumquake.reports.explore.changed_lines import LCOV
 from quorumquake.reports.explore.changed_lines_views import changed_blocks, changed_section
 from quorumquake.reports.explore.new_states import progress_sections, trend, workload_shares
-from quorumquake.reports.explore.page import explore_cases, finding_blocks, finding_sections
-from quorumquake.reports.explore.rounds import NOT_MEASURED, RoundsFinding, RoundsSummary
+from quorumquake.reports.explore.page import search_document
+from quorumquake.reports.explore.rounds import NOT_MEASURED, RoundsSummary, round_numbers
 from quorumquake.reports.words.known_matches import KnownEntry
 from quorumquake.reports.words.run_facts import planted_words
-
-
-def round_numbers(numbers: list[int]) -> str:
-    """Return ``round 3`` or ``rounds 3 and 5``."""
-    return f"{'round' if len(numbers) == 1 else 'rounds'} {listed([str(number) for number in numbers])}"
 
 
 def _headline(summary: RoundsSummary) -> str:
@@ -48,14 +42,15 @@ def rounds_findings(summary: RoundsSummary) -> list[ListedFinding]:
     """Return the findings of the rounds, the accepted bugs, and the reasons why valid rounds prove too little."""
     return [
         *(finding.listed(is_planted=bool(summary.planted)) for finding in summary.findings),
-        *(_accepted(entry) for entry in summary.known if entry.covers),
+        *(_accepted(entry, summary.rounds) for entry in summary.known if entry.covers),
         *(_blind_spot(reason, summary) for reason in summary.blind),
     ]
 
 
-def _accepted(known: KnownEntry) -> ListedFinding:
+def _accepted(known: KnownEntry, rounds: int) -> ListedFinding:
     finding = Finding("accepted", known.name, known.example, recognised=known.shipped or None)
-    return ListedFinding(finding, ExitCode.VALID, f"in {count(known.runs, 'round')}", is_accepted=True)
+    where = f"in {count(known.runs, 'round')}"
+    return ListedFinding(finding, ExitCode.VALID, where, is_accepted=True, facts={"accepted": known.words(rounds)})
 
 
 def _blind_spot(reason: str, summary: RoundsSummary) -> ListedFinding:
@@ -66,45 +61,23 @@ def _blind_spot(reason: str, summary: RoundsSummary) -> ListedFinding:
 
 def rounds_document(summary: RoundsSummary) -> Document:
     """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
-    headline, findings, code = _headline(summary), rounds_findings(summary), summary.exit_code
-    remarks = {finding.listed().finding.key: _remarks(finding) for finding in summary.findings}
-    for entry in filter(lambda entry: entry.covers, summary.known):
-        remarks[_accepted(entry).finding.key] = [Fact("accepted", entry.words(summary.rounds))]
     changed = summary.changed_lines
-    caveats = [NOT_MEASURED] if changed and changed.is_unmeasured else []
     blocks = [
-        *finding_blocks(findings, code),
         *known_notes(summary.known, "round"),
         *_time_limit_notes(summary),
         Fact("tested", summary.tested),
         *_effort(summary),
-        *(changed_blocks(changed) if changed else ()),
+        *([*changed_blocks(changed), changed_section(changed)] if changed else ()),
         *_untested(summary),
         Command("lcov", summary.lcov, file_link(LCOV), level=Level.DETAILS),
-        Command("continue", command_text("explore", "--resume", summary.folder)),
-        *finding_sections(findings, summary.folder, remarks),
-        *([changed_section(changed)] if changed else ()),
         *progress_sections(summary.progress),
     ]
-    return Document(
-        headline,
-        code,
-        blocks,
-        cases=[*explore_cases(findings, code, headline, caveats), *known_cases(summary.known, summary.rounds)],
-        about=["explore", f"seed {summary.seed}"],
-        footer=REST_WITHOUT_REPORT,
-        bugs=[row.finding.recognised for row in findings],
+    caveats = [NOT_MEASURED] if changed and changed.is_unmeasured else []
+    headline, code, findings = _headline(summary), summary.exit_code, rounds_findings(summary)
+    document = search_document(
+        headline, code, findings, blocks, seed=summary.seed, folder=summary.folder, caveats=caveats
     )
-
-
-def _remarks(finding: RoundsFinding) -> list[Block]:
-    """Name the rounds of a finding, and what they have in common."""
-    compared = count(finding.compared, "valid round")
-    traits = listed([f"{shared.trait} (in {shared.valid_rounds} of {compared})" for shared in finding.shared])
-    return [
-        Fact("found in", round_numbers(finding.rounds)),
-        Fact("shared", traits and f"All these rounds had this, which is unlikely by chance: {traits}"),
-    ]
+    return replace(document, cases=[*document.cases, *known_cases(summary.known, summary.rounds)])
 
 
 def _time_limit_notes(summary: RoundsSummary) -> Iterator[Note]:

@@ -36,10 +36,9 @@ class SearchFinding(msgspec.Struct):
     def listed(self, *, is_planted: bool = False) -> ListedFinding:
         """Return the finding as an entry of the list of findings."""
         folder = str(Path(self.report).parent) if self.report else ""
-        where = f"in {count(self.runs, 'run')}"
-        return ListedFinding(
-            Finding(self.name, "", self.summary), self.code, where, self.command, folder, is_planted=is_planted
-        )
+        finding, where = Finding(self.name, "", self.summary), f"in {count(self.runs, 'run')}"
+        facts = {"first": f"in run {self.number:,}"}
+        return ListedFinding(finding, self.code, where, self.command, folder, is_planted=is_planted, facts=facts)
 
 
 class SearchSummary(msgspec.Struct):

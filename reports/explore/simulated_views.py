@@ -7,15 +7,13 @@ import rich.table
 import rich.text
 
 from quorumquake.cluster.sim.states import STATES
-from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.findings import finding_notes, leading_finding
 from quorumquake.reports.document.lists import first_names, verified_faults
-from quorumquake.reports.document.model import Command, Document, Fact, Level, Note, Row, Section, Table
-from quorumquake.reports.document.screen import REST_WITHOUT_REPORT
-from quorumquake.reports.explore.page import explore_cases, finding_blocks, finding_sections
+from quorumquake.reports.document.model import Document, Fact, Level, Note, Row, Section, Table
+from quorumquake.reports.explore.page import search_document
 from quorumquake.reports.explore.simulated import SearchSummary
 from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace
 from quorumquake.reports.terminal.progress import LiveDisplay
@@ -59,28 +57,16 @@ class LiveSearch(LiveDisplay):
 
 def simulated_document(summary: SearchSummary, code: ExitCode) -> Document:
     """Return the findings of a simulated search that has this exit code, and how hard it has tested."""
-    findings = summary.listed()
-    remarks = {found.listed().finding.key: [Fact("first", f"in run {found.number:,}")] for found in summary.findings}
     states = [Row([text, f"{summary.reached.get(state, 0):,}"]) for state, text in STATES.items()]
     blocks = [
-        *finding_blocks(findings, code),
         Note("planted bug", summary.planted and f"{summary.planted}. {_PLANTED}", level=Level.SUMMARY),
         Fact("tested", f"{summary.workload}, seed {summary.seed}, on {summary.cluster_words}"),
         *_effort(summary),
         Fact("not tested", f"a real TiKV; `{SEARCH_OF_TIKV}` searches one"),
         Fact("not seen", first_names([state for state in STATES if state not in summary.reached])),
-        Command("continue", summary.folder and command_text("explore", "--resume", summary.folder)),
-        *finding_sections(findings, summary.folder, remarks),
         Section("Rare states", [Table(["state", "runs"], states, figures=[1])], anchor="states", level=Level.DETAILS),
     ]
-    return Document(
-        summary.headline(),
-        code,
-        blocks,
-        cases=explore_cases(findings, code, summary.headline()),
-        about=["explore", f"seed {summary.seed}"],
-        footer=REST_WITHOUT_REPORT,
-    )
+    return search_document(summary.headline(), code, summary.listed(), blocks, seed=summary.seed, folder=summary.folder)
 
 
 def soak_document(summary: SearchSummary, code: ExitCode, workloads: Mapping[str, bool], totals: str) -> Document:

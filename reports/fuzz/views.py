@@ -15,8 +15,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.records.fuzz.steps import SUBSCRIBE
 from quorumquake.reports.campaigns.cases import known_cases, own_code, search_case
-from quorumquake.reports.campaigns.findings import known_notes, leading_finding, linked_notes
-from quorumquake.reports.campaigns.listed import list_order, new_first
+from quorumquake.reports.campaigns.findings import finding_notes, known_notes, leading_finding
+from quorumquake.reports.campaigns.listed import new_first
 from quorumquake.reports.document.lists import first_names, verified_faults
 from quorumquake.reports.document.model import (
     Case,
@@ -68,7 +68,7 @@ def fuzz_document(result: FuzzResult, *, can_resume: bool = False) -> Document:
         Paragraph(method, level=Level.PAGE),
         *leading_finding(findings, code),
         Note("next", _ADVICE if lacks_reason else ""),
-        *linked_notes(findings, anchors),
+        *finding_notes(findings, anchors),
         *known_notes([entry for entry in known if entry.covers]),
         *(Note("warning", warning) for warning in result.warnings),
         Note("warning", first_names(unverified, "no fault was verified of ")),
@@ -175,8 +175,12 @@ def _access_options(words: list[str]) -> list[str]:
 
 
 def _new_first(result: FuzzResult) -> list[FuzzFinding]:
-    ordered = [result.findings[at] for at in list_order(result.listed()) if at < len(result.findings)]
-    return sorted(ordered, key=lambda finding: (bool(finding.known), finding.anomaly == CHANGE))
+    listed = result.listed()  # it ends with the crashes that have no program
+    ordered = new_first(listed)
+    pairs = sorted(zip(result.findings, listed, strict=False), key=lambda pair: ordered.index(pair[1]))
+    return sorted(
+        (finding for finding, _ in pairs), key=lambda finding: (bool(finding.known), finding.anomaly == CHANGE)
+    )
 
 
 def _cases(result: FuzzResult) -> list[Case]:

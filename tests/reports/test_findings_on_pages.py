@@ -108,9 +108,7 @@ def test_a_search_links_to_each_finding_on_the_page_of_its_round(tmp_path):
         (tmp_path / name).mkdir()
         (tmp_path / name / "report.html").write_text(page)
     of_run = ListedFinding(Finding("lost", "", "."), ExitCode.ANOMALY, "once", folder=str(tmp_path / "round2"))
-    page = page_of(
-        Document("", ExitCode.ANOMALY, list(finding_sections([*result.listed(), of_run], str(tmp_path), {})))
-    )
+    page = page_of(Document("", ExitCode.ANOMALY, list(finding_sections([*result.listed(), of_run], str(tmp_path)))))
     assert re.findall(r'href="\./(.*?)"', page) == [
         "round1/report.html#finding-1",
         "round1/report.html#finding-2",

@@ -1,30 +1,25 @@
 """Begins or continues a search on real servers, and prints what it has found."""
 
-import contextlib
-import functools
-import math
 import secrets
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
+from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.batch import cluster_words
 from quorumquake.harness.campaigns.job_plan import Demand
 from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
-from quorumquake.harness.campaigns.processes import is_stopping
-from quorumquake.harness.campaigns.tally import continued, reserved, with_release, write_tally
+from quorumquake.harness.campaigns.tally import continued, with_release, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
 from quorumquake.harness.check.known_file import read_known
-from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
-from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.config.option_table import SIM
 from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunSpec
 from quorumquake.harness.core.errors import (
-    EnvironmentFailure,
     ExitCode,
     QuorumquakeError,
     UsageError,
@@ -32,7 +27,6 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.text import count
-from quorumquake.harness.explore.folder import new_folder
 from quorumquake.harness.explore.rounds.aiming import describe_aims
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.corpus import Corpus
@@ -53,20 +47,19 @@ from quorumquake.harness.explore.rounds.summary import code_of_search, summarise
 from quorumquake.harness.explore.rounds.survey import EngineSurvey, preview_engine, survey_engine
 from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.explore.rounds.time_limit import TimeLimit
+from quorumquake.harness.explore.search import Search
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.harness.stored.own_code import WORKLOAD, code_in
-from quorumquake.harness.stored.searches import followed
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
-from quorumquake.reports.document.publish import publish
 from quorumquake.reports.explore.page import with_page
 from quorumquake.reports.explore.rounds import RoundsSummary
 from quorumquake.reports.explore.rounds_views import rounds_document
 from quorumquake.reports.terminal.console import say, say_notes
 from quorumquake.reports.words.verdicts import planned_faults
 
-_TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
+USUAL_LIMITS: Final = Limits(time_s=3600)
 _ADDED_STORES: Final = 3  # a round may draw more stores than the options of the search have
 
 
@@ -82,86 +75,44 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         UsageError: a name or a value is wrong.
         EnvironmentFailure: no machine can carry out rounds.
     """
-    options = ExploreOptions(**fields_of(EXPLORE, typed))
-    limits = limits_of(options)
-    time_limit = TimeLimit(limits.time_s)
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
     typed = with_topology_read(typed)
-    folder = followed(options.resume) if options.resume else None
-    with contextlib.ExitStack() as stack:
-        if folder:
-            stack.enter_context(reserved(folder))
-        tally = _tally_of(folder, workload, typed)
+    with Search(typed, junit_file) as search:
+        options, limits = search.options, search.limits(USUAL_LIMITS)
+        time_limit = TimeLimit(limits.time_s)
+        tally = _tally_of(search.folder, workload, typed)
         require_single_requests(tally)
-        add_diff(tally, options.diff, folder)
+        add_diff(tally, options.diff, search.folder)
+        with without_engine(lambda _: None) if options.dry_run else nullcontext():  # the survey names the assumptions
+            sample = _checked_sample(tally)
+            spec = round_spec(sample)
+            demand = demand_of_round(spec, in_lockstep=bool(tally.lockstep))
+        corpus = Corpus(Path(options.corpus), search.folder) if options.corpus and not options.dry_run else None
+        machines = search.enter_context(workers(options.scheduler, simulated=False))
+        usable, common = survey(machines, sample, tally.diff, dry_run=options.dry_run)
+        plans = plan_machines(usable, demand, options.jobs, limits.trials, dry_run=options.dry_run)
         if options.dry_run:
-            return _preview(tally, options, limits)
-        sample = _checked_sample(tally)
-        corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
-        machines = stack.enter_context(workers(options.scheduler, simulated=False))
-        usable, common = survey(machines, sample, tally.diff)
-        spec = round_spec(sample)
-        demand = demand_of_round(spec, in_lockstep=bool(tally.lockstep))
-        jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials), overlap=not limits.until_found)
-        tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
-        tally.themes = dict(common.themes)
-        on_known_bugs = leave_out_triggers(tally, common.version)
-        if folder is None:
-            folder = new_folder(tally.seed, typed)
-            stack.enter_context(reserved(folder))
-        write_tally(folder, tally)
-        _announce(tally, folder, len(usable), on_known_bugs, details=options.details)
-        if corpus:
-            say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
-        open_rounds = functools.partial(
-            Rounds,
-            folder,
-            tally,
-            options.round_time_s,
-            sample.accepted,
-            corpus,
-            version=common.version,
-            limit=time_limit,
-            jobs=len(jobs),
-        )
-        stops = _search(open_rounds, jobs, limits)
-        code = worst_code([*stops, code_of_search(tally)])
-        is_stopped = ExitCode.INTERRUPTED in stops
+            if tally.diff:
+                say(describe_aims(tally.diff))
+            return show_plans(plans, options.format)
+        jobs = side_by_side(plans, overlap=not limits.until_found)
+        folder = _begin(search, tally, common, len(usable), corpus)
+
+        def carry_out_rounds() -> bool:
+            length_s, accepted, version = options.round_time_s, sample.accepted, common.version
+            source = Rounds(
+                folder, tally, length_s, accepted, corpus, version=version, limit=time_limit, jobs=len(jobs)
+            )
+            return carry_out(source, jobs, limits)
+
+        is_stopped = search.carry_out(carry_out_rounds)
+        code = worst_code([*search.stops, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
-        summary = msgspec.structs.replace(
-            summary,
-            tested=_tested_words(spec, common.version),
-            cut_off=time_limit.cut_off,
-            overrun=time_limit.overrun(),
+        tested = _tested_words(spec, common.version)
+        return _present(
+            replace(summary, tested=tested, cut_off=time_limit.cut_off, overrun=time_limit.overrun()), search
         )
-        return _present(summary, options, junit_file)
-
-
-def _search(open_rounds: Callable[[], Rounds], jobs: Sequence[Worker], limits: Limits) -> list[ExitCode]:
-    """Carry out the rounds. Return an exit code for each reason why the search ended early."""
-    stops = []
-    is_stopped = False
-    try:
-        is_stopped = carry_out(open_rounds(), jobs, limits)
-    except (EnvironmentFailure, OSError) as error:
-        say(describe(error)[0])
-        stops.append(ExitCode.ENVIRONMENT)
-    if is_stopped or is_stopping():
-        stops.append(ExitCode.INTERRUPTED)
-    return stops
-
-
-def _preview(tally: RoundsTally, options: ExploreOptions, limits: Limits) -> ExitCode:
-    """Print at what the search would aim, and how its jobs would share the machines."""
-    with without_engine(lambda _: None):  # the survey names these assumptions
-        sample = _checked_sample(tally)
-        demand = demand_of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
-    if tally.diff:
-        say(describe_aims(tally.diff))
-    with workers(options.scheduler, simulated=False) as machines:
-        usable, _ = survey(machines, sample, tally.diff, dry_run=True)
-        return show_plans(plan_machines(usable, demand, options.jobs, limits.trials, dry_run=True), options.format)
 
 
 def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any]) -> RoundsTally:
@@ -178,12 +129,19 @@ def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any
     return tally
 
 
-def _announce(tally: RoundsTally, folder: Path, engines: int, on_known_bugs: Iterable[str], *, details: bool) -> None:
-    """Say where the search runs, what it draws from, and what it aims at or leaves out."""
+def _begin(search: Search, tally: RoundsTally, common: EngineSurvey, engines: int, corpus: Corpus | None) -> Path:
+    """Save the tally with the offers of the engines, announce the search, and return its folder."""
+    tally.nemeses, tally.changed_code, tally.themes = common.nemeses, common.changed_code, dict(common.themes)
+    on_known_bugs = leave_out_triggers(tally, common.version)
+    folder = search.create_folder(tally.seed)
+    write_tally(folder, tally)
     say(f"exploring on {count(engines, 'Docker engine')}, seed {tally.seed}, recording to {folder}")
-    say(f"drawing from {planned_faults(tally.nemeses, details=details)}")
+    say(f"drawing from {planned_faults(tally.nemeses, details=search.options.details)}")
     for sentence in (*describe_diff(tally), *on_known_bugs):
         say(sentence)
+    if corpus:
+        say(f"the corpus {search.options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
+    return folder
 
 
 def _tested_words(sample: RunSpec, version: str) -> str:
@@ -192,18 +150,11 @@ def _tested_words(sample: RunSpec, version: str) -> str:
     return words if version.removeprefix("v") in words else f"{words}, TiKV {version}"
 
 
-def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
+def _present(summary: RoundsSummary, search: Search) -> ExitCode:
     """Write the page of a search, print its result, and return the exit code."""
-    summary = msgspec.structs.replace(summary, lcov=written_lcov(summary))
+    summary = replace(summary, lcov=written_lcov(summary))
     document = with_page(rounds_document(summary), summary.folder)
-    json = msgspec.structs.replace(summary, report=document.report) if options.format == "json" else None
-    return publish(document, json=json, details=options.details, junit=junit_file)
-
-
-def limits_of(options: ExploreOptions) -> Limits:
-    """Return the limits of a search on real servers."""
-    usual_limit_s = math.inf if options.runs or options.until_found else _TIME_LIMIT_S
-    return Limits(options.runs or math.inf, options.time_limit_s or usual_limit_s, options.until_found)
+    return search.publish(document, replace(summary, report=document.report))
 
 
 def _checked_sample(tally: RoundsTally) -> RoundOrder:

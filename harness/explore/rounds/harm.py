@@ -4,7 +4,7 @@ from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
-from quorumquake.reports.explore.rounds_views import round_numbers
+from quorumquake.reports.explore.rounds import round_numbers
 
 
 def harm_words(tally: RoundsTally) -> dict[str, str]:

@@ -38,8 +38,8 @@ from quorumquake.reports.explore.rounds import (
     RoundsFinding,
     RoundsSummary,
     SharedTrait,
+    round_numbers,
 )
-from quorumquake.reports.explore.rounds_views import round_numbers
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.run_facts import planted_bug
 

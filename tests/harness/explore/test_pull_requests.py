@@ -8,8 +8,6 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.tally import read_tally
-from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
-from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.explore.rounds.catalogue import sort_of
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
@@ -20,6 +18,7 @@ from quorumquake.harness.explore.rounds.pull_request import add_diff, require_si
 from quorumquake.harness.explore.rounds.source import Rounds
 from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.explore.search import Search
 from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
 from quorumquake.harness.records.diffs import parse_diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay
@@ -205,9 +204,7 @@ def test_a_search_that_has_not_compared_the_builds_is_unknown(tmp_path):
 def test_each_headline_says_if_no_changed_line_was_measured(tmp_path, monkeypatch, capsys, code, is_said):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
-    assert (
-        _present(summary_of(tmp_path, [RAN], code), ExploreOptions(**fields_of(EXPLORE, {})), tmp_path / "x.xml") == 0
-    )
+    assert _present(summary_of(tmp_path, [RAN], code), Search({}, tmp_path / "x.xml")) == 0
     headlines = [
         " ".join(capsys.readouterr().out.partition("(exit code")[0].split()),
         re.search(r"<h1.*?</h1>", (tmp_path / "report.html").read_text(), re.DOTALL)[0],

@@ -14,15 +14,13 @@ from quorumquake.harness.campaigns.loop import carry_out
 from quorumquake.harness.campaigns.tally import read_tally, reserved, write_tally
 from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.cli import invoke
-from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
-from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.explore.rounds.choices import usual_nemeses
-from quorumquake.harness.explore.rounds.command import limits_of, survey
+from quorumquake.harness.explore.rounds.command import USUAL_LIMITS, survey
 from quorumquake.harness.explore.rounds.deep_run import fault_state, round_spec, summarise_run
 from quorumquake.harness.explore.rounds.length import next_length_s
 from quorumquake.harness.explore.rounds.one_round import RoundResult
@@ -31,6 +29,7 @@ from quorumquake.harness.explore.rounds.source import Rounds
 from quorumquake.harness.explore.rounds.summary import code_of_rounds, grouped_findings, shared_traits, summarise_search
 from quorumquake.harness.explore.rounds.survey import EngineSurvey
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.explore.search import Search
 from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome, Trace
@@ -250,9 +249,8 @@ def killed(order):
 
 
 def searched(folder, machines, typed, tally=None):
-    options = ExploreOptions(**fields_of(EXPLORE, typed))
     tally = tally or RoundsTally(1, None, {}, nemeses=POOL)
-    carry_out(Rounds(folder, tally, None, ()), machines, limits_of(options))
+    carry_out(Rounds(folder, tally, None, ()), machines, Search(typed, None).limits(USUAL_LIMITS))
     return read_tally(folder, RoundsTally)
 
 
