@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.fuzz.requests.differences import meaning
-from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.text import count
 from quorumquake.harness.records.fuzz.request_steps import OF_CLIENTS, OF_SUBSCRIBERS
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent
 from quorumquake.harness.records.fuzz.steps import Step, Trace
@@ -25,7 +25,6 @@ _SHORT: Final = frozendict({
 })
 _BARE: Final = ("mutations", "keys", "key", "context", "info", "pairs", "events", "errors", "error", "type", "op")
 _MOST_ITEMS: Final = 8  # of a list; and requests of a step that writes old versions
-_LONGEST: Final = 700  # characters of a cell
 _FATES: Final = frozendict({"lost": " (the answer is lost)", "late": " (arrives late)", "": ""})
 
 
@@ -36,18 +35,18 @@ def request_rows(trace: Trace, marked: Collection[int]) -> list[tuple[str, ...]]
     """
     rows: list[tuple[str, ...]] = []
     others = trace.against or [None] * len(trace.outcomes)
+    builds = 2 if trace.against else 1
+    is_lost = not any(outcome.sent for outcome in trace.outcomes)  # a crash has lost all requests
     for (number, step, outcome), other in zip(trace.rows(), others, strict=True):
         if step.call == "end" and number not in marked and not (outcome.status == "info" and outcome.sent):
             continue
         label, who = f"{'!' if number in marked else ''}{number}", _actor(step)
         pairs = list(_pairs(step, outcome.sent, other.sent if other else outcome.sent))
-        if outcome.status == "info" and not any(
-            step_outcome.sent for step_outcome in trace.outcomes
-        ):  # lost in a crash
-            rows.append((label, who, _step_words(step), *["unknown"] * (2 if other else 1)))
+        if outcome.status == "info" and is_lost:
+            rows.append((label, who, _step_words(step), *["unknown"] * builds))
         if step.call == "versions" and len(pairs) > _MOST_ITEMS and number not in marked:
             earlier, pairs = count(len(pairs) - 1, "request"), pairs[-1:]
-            rows.append((label, who, f"{earlier} like the next, each with a new start", *[""] * (2 if other else 1)))
+            rows.append((label, who, f"{earlier} like the next, each with a new start", *[""] * builds))
         for one, theirs in pairs:
             answers = [_answer(one)]
             if other:
@@ -55,7 +54,7 @@ def request_rows(trace: Trace, marked: Collection[int]) -> list[tuple[str, ...]]
                 answers.append(SAME if is_same else _answer(theirs, beside=one))
             rows.append((label, who, _request(one or theirs), *answers))
         if step.call == "wait" and outcome.status == "ok":
-            rows.append((label, who, "PD's time passes the program's", *[""] * (2 if other else 1)))
+            rows.append((label, who, "PD's time passes the program's", *[""] * builds))
     return rows
 
 
@@ -91,14 +90,14 @@ def _step_words(step: Step) -> str:
 def _request(sent: Sent | None) -> str:
     assert sent is not None
     call = sent.call.removeprefix("Kv").removeprefix("KV")
-    return printable(f"{call} {_fields(sent.request)}".rstrip() + _FATES[sent.fate], _LONGEST)
+    return f"{call} {_fields(sent.request)}".rstrip() + _FATES[sent.fate]
 
 
 def _answer(sent: Sent | None, beside: Sent | None = None) -> str:
     if sent is None:
         return "not sent"
     words = _fields(sent.answer) or "ok"
-    return printable(f"to {_request(sent)}: {words}" if beside and beside.request != sent.request else words, _LONGEST)
+    return f"to {_request(sent)}: {words}" if beside and beside.request != sent.request else words
 
 
 def _fields(message: Message) -> str:
@@ -123,7 +122,7 @@ def _value(value: Any) -> str:
     if isinstance(value, list):
         rest = f" and {count(len(value) - _MOST_ITEMS, 'other')}" if len(value) > _MOST_ITEMS else ""
         return " ".join(map(_value, value[:_MOST_ITEMS])) + rest
-    return "max" if value == HIGHEST else printable(str(value), 90) or '""'
+    return "max" if value == HIGHEST else str(value) or '""'
 
 
 def setting_of_requests(trace: Trace) -> str:

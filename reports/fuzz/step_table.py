@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from quorumquake.harness.core.text import listed, printable
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, HISTORIES, ORDERS, SCANS, FeedEvent, Step, StepOutcome
 from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.request_table import request_rows, setting_of_requests
@@ -14,7 +14,6 @@ _VERBS: Final = frozendict({
     "abandon": "die before its",
     "repeat": "repeat its",
 })
-_TEXT: Final = 1_000  # characters of an error or a value
 _HOW: Final = frozendict({
     "async": "by async commit",
     "one-phase": "in one phase",
@@ -36,7 +35,7 @@ def table_head(result: FuzzResult, finding: FuzzFinding) -> tuple[str, ...]:
 
 
 def step_table(finding: FuzzFinding) -> list[tuple[str, ...]]:
-    """Return number, actor, call and result of each step. The steps that show the finding are marked."""
+    """Return number, actor, call and result of each step. A mark precedes the steps that show the finding."""
     if finding.trace.program.requests:
         return request_rows(finding.trace, finding.violation.steps)
     rows = finding.trace.rows()
@@ -72,7 +71,7 @@ def _result(step: Step, outcome: StepOutcome) -> str:
     if outcome.status == "info" and not outcome.error:
         return "unknown"
     if outcome.status != "ok":
-        return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {printable(outcome.error, _TEXT)}"
+        return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {outcome.error}"
     if outcome.streams:
         return ", ".join(_event(event) for event in outcome.streams[-1].events if event.kind != "resolved")
     values = ", ".join(f"{key} = {value}" if value else f"no {key}" for key, value in outcome.values)
@@ -82,4 +81,4 @@ def _result(step: Step, outcome: StepOutcome) -> str:
 def _event(event: FeedEvent) -> str:
     if event.kind not in ("prewrite", "committed"):
         return event.kind
-    return printable(f"{event.kind} {event.value or 'none'} (old: {event.old_value or 'none'})", _TEXT)
+    return f"{event.kind} {event.value or 'none'} (old: {event.old_value or 'none'})"

@@ -21,7 +21,7 @@ lazy from quorumquake.checkers.fuzz.requests.feed import judge_feed, judge_stall
 CHANGE: Final = "change"
 OTHER_BUILD: Final = "the build of --against"
 OF_OTHER: Final = " of --against"  # follows the name of a node of that build
-_SHOWN: Final = 120  # characters of a value in a sentence
+_SHOWN: Final = 2_000  # characters of a value in a sentence; only hostile input is longer
 
 
 def violations_in(trace: Trace) -> list[Violation]:
