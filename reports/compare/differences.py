@@ -45,35 +45,24 @@ def compare_sides(
     and ``is_cost`` are passed on to the result, and do not affect the verdict. Each measure of either side must be
     judged, except the ``optional`` ones, which get a note.
     """
-    measures = _measures(a, b)
+    measures, upgraded = _measures(a, b), upgrade.runs if upgrade else []
     common = [seeds for name in measures if (seeds := Seeds.of(a, b, name)).groups]
     names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
     risk = risk_of_each(len(common) + len(names))
     differences = differences_in(common, len(common) + len(names), optional)
     anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), risk) for name in names]
-    worse = [
-        f"{'more often' if anomaly.a else 'a new anomaly,'} {anomaly.name}"
-        for anomaly in anomalies
-        if anomaly.state == WORSE
-    ]
-    worse += [f"{difference.label} ({difference.percent})" for difference in differences if difference.state == WORSE]
-    needed = max(SEEDS, fewest_runs(risk))
-    undecided = _without_verdict(b) + _unjudged(
-        a, b, [name for name in measures if name not in optional], differences, needed
-    )
-    if doubts := [f"{each.label} ({each.percent})" for each in differences if each.state == MAY_BE_WORSE]:
+    worse = _worse(anomalies, differences, upgraded) + (lockstep.worse if lockstep else [])
+    required = [name for name in measures if name not in optional]
+    undecided = _without_verdict(b) + _unjudged(a, b, required, differences, max(SEEDS, fewest_runs(risk)))
+    if doubts := _changes(differences, MAY_BE_WORSE):
         undecided.append(f"B may be worse in {listed(doubts)}: add seeds, or compare runs with fewer faults.")
+    if open_runs := [run for run in upgraded if run.verdict in ("unknown", "failed")]:
+        undecided.append(f"{count(len(open_runs), 'run')} of the upgrade ended without a verdict.")
+    if lockstep and lockstep.undecided:
+        undecided.append(lockstep.undecided)
     judged = {difference.measure for difference in differences if difference.state != TOO_FEW}
     if rare := [name.removeprefix(AFTER) for name in measures if name in optional and name not in judged]:
         notes = [*notes, f"Too few seeds drew these faults to judge the recovery after them: {listed(rare)}."]
-    if upgrade:
-        found = sorted({name for run in upgrade.runs for name in run.anomalies})
-        worse += [f"{name} during the upgrade" for name in found]
-        if open_runs := [run for run in upgrade.runs if run.verdict in ("unknown", "failed")]:
-            undecided.append(f"{count(len(open_runs), 'run')} of the upgrade ended without a verdict.")
-    if lockstep:
-        worse += lockstep.worse
-        undecided += filter(None, [lockstep.undecided])
     shared = [anomaly.name for anomaly in anomalies if anomaly.a and anomaly.b]
     return Comparison(
         code=ExitCode.ANOMALY if worse else ExitCode.UNKNOWN if undecided else ExitCode.VALID,
@@ -84,11 +73,26 @@ def compare_sides(
         b=b,
         anomalies=anomalies,
         differences=differences,
-        known=_known(a.runs, b.runs, upgrade.runs if upgrade else []),
+        known=_known(a.runs, b.runs, upgraded),
         upgrade=upgrade,
         is_cost=is_cost,
         lockstep=lockstep,
     )
+
+
+def _worse(
+    anomalies: Sequence[AnomalyCount], differences: Sequence[Difference], upgraded: Sequence[ComparedRun]
+) -> list[str]:
+    """Name the anomalies and the measures that make B worse, and each anomaly of the ``upgraded`` runs."""
+    return [
+        *(f"{'more often' if row.a else 'a new anomaly,'} {row.name}" for row in anomalies if row.state == WORSE),
+        *_changes(differences, WORSE),
+        *(f"{name} during the upgrade" for name in sorted({name for run in upgraded for name in run.anomalies})),
+    ]
+
+
+def _changes(differences: Sequence[Difference], state: str) -> list[str]:
+    return [f"{difference.label} ({difference.percent})" for difference in differences if difference.state == state]
 
 
 def _measures(a: Side, b: Side) -> list[str]:
