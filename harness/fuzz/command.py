@@ -86,7 +86,7 @@ def run_fuzz(
             typed = {**typed, **tally.given, "seed": tally.seed}
         program = read_program(file) if file else None
         typed = with_release(_with_kind(typed, program))
-        spec, options = _checked(typed)
+        spec, options = read_fuzz_options(typed)
         for note in program_notes(program) if program else ():
             say(f"{file}: {note}")
         tally = tally or _new_tally(spec, options, typed)
@@ -130,16 +130,14 @@ def _with_kind(typed: Mapping[str, Any], program: Program | None) -> Mapping[str
     return {**typed, "requests": True}
 
 
-def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
+def read_fuzz_options(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     """Return the options as the spec of the cluster and the options of ``fuzz`` itself. Raises UsageError."""
     options = FuzzOptions(**fields_of(FUZZ, typed))
     optional, newer = (REQUEST_KINDS - BASIC, REQUESTS_SINCE) if options.requests else (_OPTIONAL, CALLS_SINCE)
     require_names("kind of step", options.without, optional)
     require_names("kind of step that depends on the version", options.vouched, newer)
     defaults = _DEFAULTS | (_LANES | ({} if typed.get("topology") else _SMALLEST) if options.requests else {})
-    given: dict[str, Any] = {**defaults} | {
-        name: value for name, value in typed.items() if name in RUN or name in SERVERS
-    }
+    given: dict[str, Any] = {**defaults, **{name: typed[name] for name in typed if name in RUN | SERVERS}}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
     nemeses = tuple(typed.get("nemesis", ()))

@@ -7,18 +7,16 @@ from typing import Any, Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv.releases import REQUESTS_SINCE
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.config.command_options import FUZZ
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
 from quorumquake.harness.config.options import RUN, SERVERS
-from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import length
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.fuzz.command import read_fuzz_options
 from quorumquake.harness.fuzz.lockstep import servers_of
 from quorumquake.harness.fuzz.trial import ProgramTrial, with_enough_stores
-from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
-from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.terminal.console import say
 
@@ -29,7 +27,6 @@ _KEYS: Final = frozendict({
 })
 # With small limits, a store refuses requests or splits regions by itself. Only faults need disks.
 _OF_RUNS: Final = {*SERVERS, "cluster", "keyspace", "known", "only-new"} - {"small-limits", "disks"}
-_SMALLEST: Final = frozendict({"pd": 1, "kv": 1})
 _TIME_LIMIT_S: Final = 600.0
 
 
@@ -87,14 +84,10 @@ def plan_lockstep(table: Mapping[str, Any], versions: Sequence[str], of_runs: Ma
     options |= {"version": versions[-1], "against": versions[0], "seed": seed}
     options["out"] = str(Path(of_runs.get("out", RUN["out"].default)) / versions[-1])
     options = with_enough_stores(options)
-    _require_fitting(options)
+    try:  # fuzz must refuse an option now, and not when its trial begins
+        servers = read_fuzz_options({**options, "requests": True})[0].docker
+    except UsageError as error:
+        raise UsageError(f"[lockstep]: {error}") from None
+    assert servers is not None
+    servers_of(servers, options["against"])
     return Lockstep(options)
-
-
-def _require_fitting(options: Mapping[str, Any]) -> None:
-    """Raise a UsageError before the first run if ``fuzz`` would refuse these options."""
-    require_names("kind of step", options.get("without", ()), KINDS - BASIC, "[lockstep]: ")
-    require_names("kind of step that depends on the version", options.get("with", ()), REQUESTS_SINCE, "[lockstep]: ")
-    sized = options if options.get("topology") else {**_SMALLEST, **options}
-    fields = fields_of_run({name: value for name, value in sized.items() if name in RUN | SERVERS}, {})
-    servers_of(fields["docker"], options["against"])

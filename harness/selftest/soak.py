@@ -25,7 +25,7 @@ from quorumquake.reports.document.model import Document
 from quorumquake.reports.document.publish import publish
 from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
 from quorumquake.reports.explore.simulated_views import soak_document
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS
 
@@ -57,15 +57,9 @@ def soak(runs: int, file: Path | None, output: DetailedOutput) -> ExitCode:
         if carry_out(source, pool, Limits(trials=runs)):
             say("interrupted")
             source.codes.append(ExitCode.INTERRUPTED)
-    code = worst_code(source.codes)
-    total = sum(tally.runs for tally in source.tallies.values())
-    totals = f"{count(source.tally.runs, 'run')} of this commit, {total:,} of all commits"
-    if output.format == "json" or output.details:
+    if output.format == "json":
         say(source.progress())
-        show(as_json(source.tallies) if output.format == "json" else totals)
-    else:
-        publish(source.document(code, totals))
-    return code
+    return publish(source.document(), json=source.tallies if output.format == "json" else None, details=output.details)
 
 
 class _SoakRuns(Source[RunOutcome]):
@@ -114,11 +108,13 @@ class _SoakRuns(Source[RunOutcome]):
         tally = self.tally
         return f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error"
 
-    def document(self, code: ExitCode, totals: str) -> Document:
-        """Return the outcome of the runs of this call. ``totals`` counts the runs in the tally."""
+    def document(self) -> Document:
+        """Return the outcome of the runs of this call, and count the runs in the tally."""
+        total = sum(tally.runs for tally in self.tallies.values())
+        totals = f"{count(self.tally.runs, 'run')} of this commit, {total:,} of all commits"
         names = [search.base.workload for search in self._searches]
         used = {names[number % len(names)] for number in range(self._first, self._first + self._ended.runs)}
-        return soak_document(self._ended, code, {name: name in used for name in WORKLOADS}, totals)
+        return soak_document(self._ended, worst_code(self.codes), {name: name in used for name in WORKLOADS}, totals)
 
 
 def _read(file: Path | None) -> dict[str, CommitTally]:

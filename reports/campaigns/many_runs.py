@@ -11,13 +11,13 @@ from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.records.reach import total_reach
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.campaigns.trial import RunOutcome, RunWarning, verdict_counts
+from quorumquake.reports.document.lists import verified_faults
 from quorumquake.reports.document.model import Fact, Level, Text, facts
 from quorumquake.reports.words.advisory import advisory_title
 from quorumquake.reports.words.known_matches import KnownEntry, entries_of
 from quorumquake.reports.words.reach import unseen_words
 from quorumquake.reports.words.verdicts import served_words
 
-_SHORT_KINDS: Final = 50  # characters; the first screen shows the kinds of faults only if they fit into a line
 _TEXT: Final = 1_000  # characters of an explanation
 
 
@@ -104,10 +104,8 @@ def coverage_facts(runs: Sequence[RunOutcome]) -> Iterator[Fact]:
     """Yield how hard these runs have tested: their effort, their faults, and what they have not reached."""
     yield from facts(effort_facts(runs))
     faults = sum((Counter(run.faults) for run in runs), Counter[str]())
-    kinds = ", ".join(f"{times:,} {kind}" for kind, times in faults.most_common())
-    aside = Text(kinds, is_aside=True, level=Level.SCREEN if len(kinds) <= _SHORT_KINDS else Level.SUMMARY)
     if faults or any(run.effort for run in runs):
-        yield Fact("faults", [f"{faults.total():,} verified", aside] if faults else "none verified")
+        yield Fact("faults", verified_faults(faults))
     left_out: dict[int, list[str]] = {}
     for name, times in Counter(name for run in runs for name in run.left_out or ()).most_common():
         left_out.setdefault(times, []).append(name)

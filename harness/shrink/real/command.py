@@ -1,8 +1,9 @@
 """Carries out ``quorumquake shrink`` for a real run: runs the variants in Docker, and saves the best one."""
 
 import contextlib
+import functools
 import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -72,17 +73,15 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     kinds = scenarios.possible_kinds(suspicion)
     if lacking := [kind for kind in suspicion if kind in FAULTS and kind not in kinds]:
         say(f"the new clusters cannot have these faults of the run: {listed(lacking)}")
-    whole = Variant(frozenset(kinds))
-    planned = {whole: scenarios.scenario(whole)}
+    scenario_of = functools.cache(scenarios.scenario)
+    scenario_of(Variant(frozenset(kinds)))  # refuses wrong options before the search has a folder
     usual_out = spec.out if Path(spec.out).is_dir() else RUN["out"].default  # explore removes a round's folder
     folder = RunFolder.create(Path(typed.get("out", usual_out)), "shrink", f"seed{spec.seed}")
     say(f"looking for {sort} in runs of {length_s:g} s on new clusters in Docker, with {options['version']}")
     say(f"starting from {count(len(kinds), 'kind')} of faults; recording to {folder.path}")
 
-    unsaved = {
-        name: typed[name] for name in (*CLIENT, "workload-opt") if name in typed
-    }  # a scenario stores none of these
-    repeats = _Repeats(scenarios, planned, sort, folder.path, unsaved)
+    unsaved = {name: typed[name] for name in (*CLIENT, "workload-opt") if name in typed}  # no scenario stores these
+    repeats = _Repeats(scenario_of, sort, folder.path, unsaved)
     search = VariantSearch(
         {kind: suspicion[kind] for kind in kinds},
         simpler_values(options),
@@ -94,7 +93,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     try:
         ended = _search_to_end(search)
     finally:  # also after an error of the harness
-        best = planned[search.best()]
+        best = scenario_of(search.best())
         for file in filter(None, (folder.scenario, save_scenario)):
             write_scenario(file, best)
     result = _result_of(search, repeats, best, save_scenario or folder.scenario, ended)
@@ -134,11 +133,9 @@ def _run_length_s(spec: RunSpec, anomaly: Anomaly, asked: ShrinkOptions) -> floa
 def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly: Anomaly) -> dict[str, float]:
     """Return how suspect each kind of fault in a run is."""
     story = build_story(folder, results, history)
-    if story is None or sort_of(results.anomalies()[story.anomaly]) != sort_of(anomaly):
+    if story is None or sort_of(explained := results.anomalies()[story.anomaly]) != sort_of(anomaly):
         return suspicion_of(anomaly, faults_of(history), ())
-    return suspicion_of(
-        results.anomalies()[story.anomaly], faults_of(history), [fault.kind for fault in story.touching]
-    )
+    return suspicion_of(explained, faults_of(history), [fault.kind for fault in story.touching])
 
 
 def _programs_before(folder: RunFolder, results: Results, history: History, anomaly: Anomaly) -> list[str]:
@@ -166,8 +163,7 @@ class _Repeats:
     """Runs variants below ``folder``, and keeps the folders of the runs that had a finding or an error.
 
     Args:
-        scenarios: makes the scenarios.
-        planned: receives the scenario of each variant.
+        scenario_of: returns the scenario of a variant.
         sort: the sort of finding that counts as a failure.
         folder: the folder of the search.
         client: the options of the client that the user gave, because a scenario cannot name a driver.
@@ -177,17 +173,11 @@ class _Repeats:
     """
 
     def __init__(
-        self,
-        scenarios: VariantScenarios,
-        planned: dict[Variant, Scenario],
-        sort: str,
-        folder: Path,
-        client: Mapping[str, Any],
+        self, scenario_of: Callable[[Variant], Scenario], sort: str, folder: Path, client: Mapping[str, Any]
     ) -> None:
         self.sort = sort
         self.others: dict[str, str] = {}
-        self._scenarios = scenarios
-        self._planned = planned
+        self._scenario_of = scenario_of
         self._folder = folder
         self._client = client
         self._runs = 0
@@ -196,8 +186,7 @@ class _Repeats:
     def run_variant(self, variant: Variant, is_fresh: bool) -> Repeat:
         """Run a variant on a new cluster. Raises KeyboardInterrupt, or EnvironmentFailure after several errors."""
         try:
-            if variant not in self._planned:
-                self._planned[variant] = self._scenarios.scenario(variant)
+            scenario = self._scenario_of(variant)
         except UsageError:
             if not variant.changes:
                 raise
@@ -206,7 +195,6 @@ class _Repeats:
         words = variant_words(sorted(variant.kinds), dict(variant.changes))
         say(f"run {self._runs} {'measures' if is_fresh else 'tries'} {words}")
         out = self._folder / f"run{self._runs}"
-        scenario = self._planned[variant]
         try:
             outcome = self._outcome_of(self._run_from_file(scenario, out), scenario.spec.time_limit_s)
         except EnvironmentFailure as error:
