@@ -25,7 +25,8 @@ from report_runs import HISTORIES, write_run
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.run.stored import check_of
+from quorumquake.reports.run.html import write_report
 
 
 def time_writing(folder: RunFolder) -> None:

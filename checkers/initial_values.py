@@ -22,7 +22,7 @@ from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.interning import FIRST_INTEGER, NIL, whole
-from quorumquake.harness.history.other_tools import importers
+lazy from quorumquake.harness.history.importers.words import says_absent
 
 NEVER: Final = 1 << 62  # a position behind all others
 _UNUSED: Final = FIRST_INTEGER - 1  # the code of no value
@@ -212,4 +212,4 @@ class _Evidence:
 
 def _says_absent(errors: Iterable[Any]) -> bool:
     parts = (part for error in errors for part in (error if isinstance(error, list) else [error]))
-    return any(importers().says_absent(text) or text == _MAELSTROM for text in set(map(str, parts)))
+    return any(says_absent(text) or text == _MAELSTROM for text in set(map(str, parts)))

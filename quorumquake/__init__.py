@@ -116,7 +116,6 @@ lazy from quorumquake.harness.run.run import Finished as Finished
 lazy from quorumquake.harness.run.run import run as run
 lazy from quorumquake.harness.run.stored import judge as judge
 lazy from quorumquake.harness.run.stored import judge_run as judge_run
-lazy from quorumquake.harness.run.stored import write_report as write_report
 lazy from quorumquake.nemesis.fault import Fault as Fault
 lazy from quorumquake.nemesis.fault import Injection as Injection
 lazy from quorumquake.nemesis.fault import InstantFault as InstantFault
@@ -130,6 +129,7 @@ lazy from quorumquake.nemesis.schedule import draw_schedule as draw_schedule
 lazy from quorumquake.nemesis.situation import NotApplicable as NotApplicable
 lazy from quorumquake.nemesis.situation import Situation as Situation
 lazy from quorumquake.nemesis.situation import Topology as Topology
+lazy from quorumquake.reports.run.html import write_report as write_report
 lazy from quorumquake.workloads.bank import Bank as Bank
 lazy from quorumquake.workloads.parts.base import TxnWorkload as TxnWorkload
 lazy from quorumquake.workloads.parts.client import Reads as Reads

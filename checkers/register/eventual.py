@@ -23,7 +23,7 @@ from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import HEAL_ALL, REQUESTS
 from quorumquake.harness.core.verdict import Validity, worst
 from quorumquake.harness.history.columns import NEMESIS_CODE
-from quorumquake.harness.history.other_tools import importers
+lazy from quorumquake.harness.history.importers.faults import meanings
 
 _SHOWN: Final = 6  # reads of an explanation
 
@@ -87,7 +87,7 @@ def end_of_faults(history: HistoryLike, ignored: Collection[str] = ()) -> int | 
     names = [history.f_names[code] for code in codes[np.argsort(first)]]
     last = int(nemesis[-1])
     name = history.f_names[history.f[last]]
-    return last if name == HEAL_ALL or importers().ends_fault(name, names) else None
+    return last if name == HEAL_ALL or meanings(names)[name] == "end" else None
 
 
 def _done(ops: Operations, writes: Longs) -> dict[int, int]:

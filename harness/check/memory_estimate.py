@@ -8,14 +8,18 @@ import os
 import random
 import re
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorumquake.harness.config.command_options import CheckOptions, HistoryOptions
 from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import harmless
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
+from quorumquake.reports.terminal.console import say
 
 REPORT: Final = 140 * MB  # pandas, matplotlib and the timeline, whose size has a limit
 SMALL: Final = 1 << 20  # bytes of a history that is not worth an estimate
@@ -164,6 +168,16 @@ def notice(work: str, need: float, limit: int | None = None) -> str:
         return ""
     outlook = ", so it will probably not finish" if room is not None and need > room.usable else ""
     return f"{work} {needs(need, room)}{outlook}"
+
+
+def warn_about_memory(path: Path, need: float, options: HistoryOptions | None) -> None:
+    """Print a warning if ``need`` bytes are notable for a check, or for a report unless ``options`` are a check's."""
+    if isinstance(options, CheckOptions):
+        sentence = notice(f"the check of {path}", need, options.check_memory)
+    else:
+        sentence = notice(f"the report on {path}", need + REPORT if need else 0)
+    if sentence:
+        say(harmless(sentence))
 
 
 def needs(need: float, room: Room | None) -> str:

@@ -22,7 +22,7 @@ from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.stored import features_of, shown_history, write_report
+from quorumquake.harness.run.stored import features_of, shown_history
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.searches import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.stored.spec import read_description
@@ -41,6 +41,7 @@ from quorumquake.reports.story.model import Story
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.words.run_facts import store_versions
 from quorumquake.reports.words.verdicts import leading_anomaly
+lazy from quorumquake.reports.run.html import write_report
 
 ISSUE: Final = "bug-report.md"
 _NOT_REAL: Final = "a bug report is for a run on a real TiKV, not on the simulation, SQL or a service"

@@ -1,11 +1,9 @@
-"""What all commands of click need: options from the rows of the table, and the module that does their work."""
+"""Makes the options of click from the rows of the option table, and adds the options of the TOML file."""
 
 import functools
-import importlib
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final
 
 import click
@@ -33,6 +31,11 @@ from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.config.small_limits import SMALL_LIMITS
 from quorumquake.harness.core.errors import ExitCode, UsageError
+lazy from quorumquake.harness.cli.page_commands import watch
+lazy from quorumquake.harness.config.given_options import read_file
+lazy from quorumquake.harness.run import binaries
+lazy from quorumquake.harness.run.shared_options import shared_options
+lazy from quorumquake.harness.stored.own_code import naming
 
 Command = Callable[..., ExitCode]
 
@@ -90,7 +93,7 @@ def names_workloads(command: Command) -> Command:
 
     @functools.wraps(command)
     def call(named: Sequence[str], **arguments: Any) -> ExitCode:
-        with load("stored.own_code").naming(named):
+        with naming(named):
             return command(**arguments)
 
     help_ = "Import this workload, although you have not run it here; may be repeated."
@@ -124,7 +127,7 @@ def watchable(out_in_file: Callable[..., str | None] = lambda **_: None) -> Call
             if typed.get("scheduler") or parse_cluster(typed.get("cluster", SIMULATED)).in_kubernetes:
                 raise UsageError("--watch shows only runs on this machine, so none of --scheduler or on Kubernetes")
             out = Path(typed.get("resume") or typed.get("out") or out_in_file(**arguments) or RUN["out"].default)
-            return load("cli.page_commands").watch(functools.partial(command, typed=typed, **arguments), out, port)
+            return watch(functools.partial(command, typed=typed, **arguments), out, port)
 
         return call
 
@@ -133,7 +136,7 @@ def watchable(out_in_file: Callable[..., str | None] = lambda **_: None) -> Call
 
 def read_config(config: Path | None) -> dict[str, Any]:
     """Return the options in the file of ``--config``, or else in the TOML file of the current folder."""
-    return load("config.given_options").read_file(config, Path.cwd())
+    return read_file(config, Path.cwd())
 
 
 def with_shared(
@@ -145,7 +148,7 @@ def with_shared(
     if typed.get("resume"):  # the search has stored all others
         known = {name: option for name, option in known.items() if name in CERTIFICATES}
     beside_settings = {name: value for name, value in typed.items() if name != "set"}
-    shared = load("run.shared_options").shared_options(file, beside_settings, known, usual_cluster)
+    shared = shared_options(file, beside_settings, known, usual_cluster)
     return shared | typed | joined_settings(shared, typed)
 
 
@@ -216,11 +219,6 @@ def _prepare_folder(file: Path) -> str:
     return "" if os.access(file.parent, os.W_OK | os.X_OK) else f"the folder {file.parent} is not writable"
 
 
-def load(module: str) -> ModuleType:
-    """Import the module that carries out a command. This takes up to half a second, which ``--help`` does not need."""
-    return importlib.import_module(f"quorumquake.harness.{module}")
-
-
 def has_binary(typed: Mapping[str, Any]) -> bool:
     """Return whether an option names a server that the user has built."""
     return any(name in typed for name in BINARIES) or is_binary(typed.get("against", ""))
@@ -228,7 +226,7 @@ def has_binary(typed: Mapping[str, Any]) -> bool:
 
 def with_images(typed: dict[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
     """Return the options with an image instead of each binary. A dry run does not make these images."""
-    return load("run.binaries").with_images(typed, dry_run=dry_run) if has_binary(typed) else typed
+    return binaries.with_images(typed, dry_run=dry_run) if has_binary(typed) else typed
 
 
 def with_run_images(typed: dict[str, Any], config: Path | None, *, dry_run: bool = False) -> dict[str, Any]:

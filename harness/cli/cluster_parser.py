@@ -5,11 +5,12 @@ from typing import Any, Final
 
 import click
 
-from quorumquake.harness.cli.click_options import CONFIG, load, takes, takes_with_file
+from quorumquake.harness.cli.click_options import CONFIG, takes, takes_with_file
 from quorumquake.harness.cli.help_layout import CommandGroup
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS
 from quorumquake.harness.core.errors import ExitCode, UsageError
+lazy from quorumquake.harness.cli import cluster_commands, hosts_commands
 
 DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
 
@@ -25,7 +26,7 @@ def cluster() -> None:
 @CONFIG
 def up(**options: Any) -> ExitCode:
     """Start a cluster, and print the value of --cluster for it."""
-    return load("cli.cluster_commands").up(**options)
+    return cluster_commands.up(**options)
 
 
 @cluster.command()
@@ -40,7 +41,7 @@ def restore(**options: Any) -> ExitCode:
     The cluster gets a copy, so RUN stays as it is. If the run had other images or another subnet than the defaults,
     give them again.
     """
-    return load("cli.cluster_commands").restore(**options)
+    return cluster_commands.restore(**options)
 
 
 @cluster.command()
@@ -48,7 +49,7 @@ def restore(**options: Any) -> ExitCode:
 @takes(OUTPUT)
 def status(**options: Any) -> ExitCode:
     """List clusters with their nodes and the faults in force."""
-    return load("cli.cluster_commands").status(**options)
+    return cluster_commands.status(**options)
 
 
 @cluster.command()
@@ -60,10 +61,10 @@ def heal(target: str, typed: dict[str, Any]) -> ExitCode:
     Name a kept cluster or one of its runs, or give --hosts to heal the nodes of a hosts file.
     """
     if not typed.get("hosts"):
-        return load("cli.cluster_commands").heal(target)
+        return cluster_commands.heal(target)
     if target != DEFAULT_NAME:
         raise UsageError(f"--hosts does not go together with {target}: the file says which nodes to heal")
-    return load("cli.hosts_commands").heal(Path(typed["hosts"]))
+    return hosts_commands.heal(Path(typed["hosts"]))
 
 
 @cluster.command()
@@ -74,7 +75,7 @@ def logs(**options: Any) -> ExitCode:
 
     NAME is the --name with which the cluster was started. Without it, the command takes the cluster "default".
     """
-    return load("cli.cluster_commands").logs(**options)
+    return cluster_commands.logs(**options)
 
 
 @cluster.command()
@@ -84,11 +85,11 @@ def down(**options: Any) -> ExitCode:
 
     NAME is the --name with which the cluster was started. Without it, the command removes the cluster "default".
     """
-    return load("cli.cluster_commands").down(**options)
+    return cluster_commands.down(**options)
 
 
 @cluster.command()
 @click.option("--all", "everything", is_flag=True, help="Also remove clusters that `up` has started.")
 def clean(**options: Any) -> ExitCode:
     """Remove what crashed runs left behind, and our unused images."""
-    return load("cli.cluster_commands").clean(**options)
+    return cluster_commands.clean(**options)

@@ -1,36 +1,22 @@
-"""The commands that carry out one run or start from its folder, and ``list``."""
+"""The commands that carry out a run, or start from its folder: ``run``, ``replay``, ``shrink`` and ``known``."""
 
 import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
-from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.kinds import KINDS
-from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.stored_run import read_results
-from quorumquake.harness.check.verdicts import search_deadline
-from quorumquake.harness.cli.click_options import load
-from quorumquake.harness.cli.history_commands import (
-    FILES,
-    announce_run,
-    history_options,
-    in_run_folder,
-    is_bare_history,
-)
 from quorumquake.harness.cli.run_printing import (
     announce_load,
-    forecast_memory,
     print_plan,
     run_and_print,
 )
-from quorumquake.harness.cli.run_reports import report_epoch, report_run
 from quorumquake.harness.config.capabilities.epochs import EpochOptions
-from quorumquake.harness.config.command_options import DETAILED_OUTPUT, ONLY_FOR_REAL_RUNS, HistoryOptions, output_of
+from quorumquake.harness.config.command_options import DETAILED_OUTPUT, ONLY_FOR_REAL_RUNS, output_of
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.options import (
     CERTIFICATES,
@@ -47,12 +33,10 @@ from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.input_limits import open_regular
-from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.features.catalogue import options_that_fail
-from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
+from quorumquake.harness.history.epoch_folder import sha256_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.credentials import with_typed_credentials
@@ -69,24 +53,16 @@ from quorumquake.harness.run.scenario import (
 from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, shared_options
 from quorumquake.harness.run.stored_code import require_own_run, require_own_scenario
 from quorumquake.harness.stored.own_code import IMAGES
-from quorumquake.harness.stored.records import lost_records, unverifiable
-from quorumquake.harness.stored.searches import TALLY, search_folder_at
-from quorumquake.harness.stored.spec import spec_content
+from quorumquake.harness.stored.searches import search_folder_at
 from quorumquake.harness.system.version import own_version
-from quorumquake.nemesis.registry import NEMESES, SETS
-from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.document.publish import try_writing
-from quorumquake.reports.drill.result import DRILL_RESULT, is_drill_folder
-from quorumquake.reports.index.page import find_runs, folders_with, has_rows, write_index
-from quorumquake.reports.run.html import write_file_report
-from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.console import say, show
 from quorumquake.reports.terminal.pace import paced_say
-from quorumquake.reports.words.run_facts import label_words
-from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
 lazy from quorumquake.harness.campaigns.seeds import many_runs
 lazy from quorumquake.harness.campaigns.suite import run_suite
-
-_DRILLS: Final = "drill.folder"
+lazy from quorumquake.harness.cli.search_folders import drafted_entries, open_anomalies
+lazy from quorumquake.harness.shrink import simulated
+lazy from quorumquake.harness.shrink.real.command import shrink_real_run
 
 
 def run(
@@ -131,7 +107,6 @@ def run(
         if seeds or repeat:
             _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
             announce_load(spec)
-            forecast_memory(spec)
             seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
             options = {**file, **typed, "jobs": jobs}
             return run_suite(lambda: many_runs(spec, seeded, repeat or 1), options, junit, markdown)
@@ -232,70 +207,6 @@ def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec
         )
 
 
-def report(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Write the report of a run, a search, a drill or a history file, or the index of many runs; print its path."""
-    path = Path(target)
-    if page := _report_campaign(path, typed):
-        show(str(page))
-        return ExitCode.VALID
-    epoch = EpochFolder.at(path)
-    is_bare = is_bare_history(path) or epoch is not None
-    is_index = path.is_dir() and not is_bare and not in_run_folder(path) and has_rows(path)
-    if (is_bare or is_index) and "trace-url" in typed:
-        raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
-    if epoch:
-        if "model" in typed:  # the run's report links to this page
-            raise UsageError("--model is for a history without a run folder; use `quorumquake check --save` first")
-        show(str(report_epoch(epoch, search_deadline(history_options(HistoryOptions, typed)))))
-        return ExitCode.VALID
-    if is_bare:
-        results, history = load(FILES).check_file(path, history_options(HistoryOptions, typed))
-        show(str(write_file_report(path, results, history)))
-        return ExitCode.VALID
-    if others := [name for name in typed if name != "trace-url"]:
-        raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check --save` first")
-    if is_index:
-        campaigns = load("cli.search_folders").campaign_rows(path) if folders_with(path, TALLY, DRILL_RESULT) else {}
-        show(str(write_index(path, list(find_runs(path)), campaigns)))
-        return ExitCode.VALID
-    _report_run(RunFolder.open(path), typed.get("trace-url", ""))
-    return ExitCode.VALID
-
-
-def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
-    """Write the page of the search or the drill at ``path``, and return where it is; None if there is neither."""
-    search = search_folder_at(path)
-    if not search and path.name != DRILL_RESULT and not is_drill_folder(path):
-        return None
-    if typed:
-        what = "a search" if search else "a drill"
-        raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has {what}")
-    if search:
-        return load("cli.search_folders").write_search_report(search)
-    for run in find_runs(path if path.is_dir() else path.parent):
-        _report_linked_run(run)
-    return load(_DRILLS).write_drill_report(path)
-
-
-def _report_linked_run(run: RunFolder) -> None:
-    """Write the report of a drill's run if it is missing, because the page of the drill links to it."""
-    results = read_results(run)
-    if warning := unverifiable(run, results):
-        say(f"warning: {run.path}: {warning}")
-    if results.stage == "judged" and not run.report.exists():
-        try:
-            report_run(run, "")
-        except UsageError as error:
-            say(f"warning: {run.path} has no report: {error}")
-
-
-def _report_run(folder: RunFolder, trace_url: str) -> None:
-    announce_run(folder)
-    show(str(report_run(folder, trace_url)))
-    if table_of(read_results(folder)):
-        say(f"the page of the drill is {load(_DRILLS).write_drill_report(folder.path)}")
-
-
 def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     """Repeat the run in the folder ``target``, compare the old and the new history, and return the exit code.
 
@@ -343,8 +254,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
 def known(target: str) -> ExitCode:
     """Print a draft entry for ``--known`` for each anomaly of a run or a search that is not yet accepted."""
     if search := search_folder_at(Path(target)):
-        folders = load("cli.search_folders")
-        entries = folders.drafted_entries(folders.open_anomalies(search, Path(target)))
+        entries = drafted_entries(open_anomalies(search, Path(target)))
     else:
         folder = RunFolder.open(Path(target))
         results = read_results(folder)
@@ -371,7 +281,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     if not spec.simulated:
         if target.suffix == ".toml":
             raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")
-        return load("shrink.real.command").shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
+        return shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
     if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
         raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
     if EpochOptions.read(spec).epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
@@ -386,7 +296,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         spec = _failing_at_reported(spec, read_results(RunFolder.open(target)))
     for note in plan_run(spec).notes:
         say(note)
-    found = load("shrink.simulated").shrink(spec, say=paced_say())
+    found = simulated.shrink(spec, say=paced_say())
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))
     finished = run_and_print(plan, output_of(typed))
     code = try_writing(lambda: write_scenario(save_scenario, found), finished.code) if save_scenario else finished.code
@@ -415,51 +325,3 @@ def _compare_histories(before: RunFolder, finished: Finished, spec: RunSpec, *, 
         return ExitCode.VALID
     say(f"The history differs from before: {new}, not {old}. Was it recorded by another version, or interrupted?")
     return ExitCode.UNKNOWN
-
-
-def list_(what: str, typed: dict[str, Any]) -> ExitCode:
-    """List the workloads, faults, planted bugs, kinds of histories, anomalies and runs."""
-    base = Path(typed.get("out", RUN["out"].default))
-    tables = {
-        "workloads": {name: summary(cls) for name, cls in WORKLOADS.items()},
-        "nemeses": {name: nemesis.summary for name, nemesis in NEMESES.items()},
-        "bugs": {name: bug.summary for name, bug in BUGS.items()} | mistakes(),
-        "kinds": {name: kind.summary for name, kind in KINDS.items()},
-        "anomalies": {name: entry.sentence for name, entry in ANOMALIES.items()},
-        "runs": {str(path): _verdict_of(path) for path in _runs_below(base)} if what in ("runs", "all") else {},
-    }
-    what = "nemeses" if what == "faults" else what
-    chosen = tables if what == "all" else {what: tables[what]}
-    if typed.get("format") == "json":
-        show(as_json(chosen))
-        return ExitCode.VALID
-    if "nemeses" in chosen:  # programs expect only single nemeses in the JSON
-        chosen["nemeses"] |= SETS
-    for title, table in chosen.items():
-        if what == "all":
-            show(f"{title}:")
-        width = max((len(name) for name in table), default=0)
-        for name, text in table.items():
-            show(f"  {name:<{width}}  {text}")
-            if title == "runs" and (label := label_words(spec_content(RunFolder(Path(name))))):
-                show(f"    {label}")
-    return ExitCode.VALID
-
-
-def _runs_below(base: Path) -> list[Path]:
-    """Return the run folders at any depth, and those in a workload's folder that is a link."""
-    return sorted({run.path for run in find_runs(base)} | {spec.parent for spec in base.glob(f"*/[0-9]*/{SPEC}")})
-
-
-def _verdict_of(run: Path) -> str:
-    """Return the verdict and the anomalies of the run in this folder, as one line."""
-    try:
-        results = read_results(RunFolder(run))
-    except UsageError as error:
-        return f"unreadable: {error}"
-    if results.stage != "judged":
-        return "not judged"
-    names = ", ".join(results.anomaly_names())
-    lost = lost_records(RunFolder(run), results)
-    remarks = filter(None, (results.permitted_loss(), lost and f"cannot be verified: {lost}"))
-    return "; ".join([f"{verdict_of(code_of(results.valid))}{': ' + names if names else ''}", *remarks])

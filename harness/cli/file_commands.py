@@ -8,9 +8,8 @@ from msgspec import UNSET
 
 from quorumquake.harness.check.file_memory import need_of_conversion, need_of_file
 from quorumquake.harness.check.files import judge_file
-from quorumquake.harness.check.memory_estimate import notice
+from quorumquake.harness.check.memory_estimate import notice, warn_about_memory
 from quorumquake.harness.check.verdicts import Report, ignore, search_deadline
-from quorumquake.harness.cli.history_commands import warn_about_memory
 from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.core.errors import (
     ExitCode,
@@ -42,8 +41,10 @@ def check_file(
         known: the anomalies that the user accepts.
         sha256: whether the results get the hash of the history.
     """
+    source = open_history(path)  # a pipe can be opened only once
+    warn_about_memory(path, need_of_file(source, options.kind, options.columns), options)
     return judge_file(
-        path,
+        source,
         options.kind,
         options.model,
         key_order=options.key_order,
@@ -56,7 +57,6 @@ def check_file(
         report=report,
         known=known,
         sha256=sha256,
-        opened=lambda source: warn_about_memory(path, need_of_file(source, options.kind, options.columns), options),
     )
 
 

@@ -5,14 +5,13 @@
 
 import dataclasses
 import os
-import signal
 import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -20,9 +19,8 @@ from quorumquake.checkers.kinds import kind_of
 from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.stats import outcomes
 from quorumquake.harness.check.known_file import read_known
-from quorumquake.harness.check.memory_estimate import REPORT, need_of_run, notice
+from quorumquake.harness.check.memory_estimate import need_of_run, warn_about_memory
 from quorumquake.harness.check.verdicts import Report, search_deadline
-from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.config.command_options import CheckOptions, HistoryOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import options_of
@@ -31,7 +29,6 @@ from quorumquake.harness.core.errors import (
     ExitCode,
     UsageError,
     describe,
-    harmless,
     worst_code,
 )
 from quorumquake.harness.core.known import KnownAnomaly
@@ -41,20 +38,21 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.stored.own_code import named_workloads
 from quorumquake.harness.system.memory import Memory
-from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
+from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory
+from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.drill.result import is_drill_folder
 from quorumquake.reports.run.file_document import file_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.terminal.console import say, show
+lazy from quorumquake.checkers.shipped.runs import acceptable_findings
 lazy from quorumquake.harness.check.stored_run import read_spec
-lazy from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output, unchecked
-lazy from quorumquake.harness.run.stored import terms_of
-
-_DRILLS: Final = "drill.checking"
-FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories
+lazy from quorumquake.harness.cli.file_commands import check_file
+lazy from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, document_of_run, unchecked
+lazy from quorumquake.harness.drill.checking import check_drill, update_drill
 
 
 class _CheckMessage(msgspec.Struct):
@@ -87,27 +85,26 @@ def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
     advisory = {name: typed[name] for name in ADVISORY if name in typed}
     options = dataclasses.replace(history_options(CheckOptions, typed), advisory=advisory)
     codes: list[ExitCode] = []
-    with interrupt_on(signal.SIGTERM):
-        for number, target in enumerate(targets, start=1):
-            if is_drill_folder(path := Path(target)):
-                check_runs = partial(check, typed=typed)
-                codes.append(load(_DRILLS).check_drill(path, check_runs, as_text=options.format != "json"))
-                if codes[-1] == ExitCode.INTERRUPTED:
-                    break
-                continue
-            outcome, ended = _check_limited(target, options)
-            if in_run_folder(path) and is_drill_folder(drill := RunFolder.open(path).path.parent.parent):
-                load(_DRILLS).update_drill(drill, save=options.save)
-            if outcome.error:
-                say(outcome.error)
-            if outcome.output:
-                separator = "\n" if options.format != "json" and number < len(targets) else ""
-                show(outcome.output.rstrip("\n") + separator)
-                sys.stdout.flush()  # the next child process would inherit the text, and print it again
-            codes.append(ExitCode(outcome.code))
-            if ended == "interrupted":
-                codes.append(ExitCode.INTERRUPTED)
+    for number, target in enumerate(targets, start=1):
+        if is_drill_folder(path := Path(target)):
+            check_runs = partial(check, typed=typed)
+            codes.append(check_drill(path, check_runs, as_text=options.format != "json"))
+            if codes[-1] == ExitCode.INTERRUPTED:
                 break
+            continue
+        outcome, ended = _check_limited(target, options)
+        if in_run_folder(path) and is_drill_folder(drill := RunFolder.open(path).path.parent.parent):
+            update_drill(drill, save=options.save)
+        if outcome.error:
+            say(outcome.error)
+        if outcome.output:
+            separator = "\n" if options.format != "json" and number < len(targets) else ""
+            show(outcome.output.rstrip("\n") + separator)
+            sys.stdout.flush()  # the next child process would inherit the text, and print it again
+        codes.append(ExitCode(outcome.code))
+        if ended == "interrupted":
+            codes.append(ExitCode.INTERRUPTED)
+            break
     return worst_code(codes)
 
 
@@ -117,7 +114,7 @@ def _check_limited(target: str, options: CheckOptions) -> tuple[_CheckMessage, E
     If the child does not finish, the outcome is made from its last intermediate results.
     """
     if is_bare_history(Path(target)):
-        load(FILES)  # once for all child processes, and outside their limits
+        _ = check_file  # imports it once for all child processes, and outside their limits
     started = time.monotonic()
     cpu = _cpu_of_children()
     run = long_run_at(Path(target))
@@ -134,8 +131,7 @@ def _check_limited(target: str, options: CheckOptions) -> tuple[_CheckMessage, E
     results.took_s = _cpu_of_children() - cpu
     results.warnings.append(_why_unfinished(child.ended, limits, time.monotonic() - started))
     results.exit_code = int(exit_code(results.valid, interrupted=results.interrupted))
-    text = results_json(results, target) if options.format == "json" else file_text(target, results)
-    return _CheckMessage(output=text, code=results.exit_code), child.ended
+    return _verdict_message(target, options, results), child.ended
 
 
 def _cpu_of_children() -> float:
@@ -188,15 +184,18 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
         raise UsageError(f"--workload is for the folder of a run, and {target} is none")
     keep_freed_memory()
     is_json = options.format == "json"  # the text does not show the SHA-256
-    results, history = load(FILES).check_file(path, options, report, _read_known(options), sha256=is_json)
-    return _outcome_of_file(target, options, results, history)
+    results, history = check_file(path, options, report, _read_known(options), sha256=is_json)
+    return _verdict_message(target, options, results, history)
 
 
-def _outcome_of_file(target: str, options: CheckOptions, results: Results, history: History) -> _CheckMessage:
+def _verdict_message(
+    target: str, options: CheckOptions, results: Results, history: History | None = None, run: Path | None = None
+) -> _CheckMessage:
+    """Return the outcome in the short form of a history file. With a ``history``, the text counts its operations."""
     if options.format == "json":
-        return _CheckMessage(output=results_json(results, target), code=results.exit_code)
-    found = outcomes(history)
-    counts = (found["ok"], found["fail"], found["info"])
+        return _CheckMessage(output=results_json(results, target, run=run), code=results.exit_code)
+    found = None if history is None else outcomes(history)
+    counts = (found["ok"], found["fail"], found["info"]) if found else None
     return _CheckMessage(output=file_text(target, results, counts), code=results.exit_code)
 
 
@@ -214,24 +213,27 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
     known = None if options.known is None else _read_known(options)
-    typed = terms_of(options.model, known, only_new=options.only_new, advisory=options.advisory)
+    typed = Terms(options.model, known, acceptable_findings() if options.only_new else None, dict(options.advisory))
     epoch = EpochFolder.at(Path(target))
     folder = epoch.run if epoch else RunFolder.open(Path(target))
     if unknown := unchecked(folder):
-        text = (
-            results_json(unknown, target, run=folder.path) if options.format == "json" else file_text(target, unknown)
-        )
-        return _CheckMessage(output=text, code=unknown.exit_code)
+        return _verdict_message(target, options, unknown, run=folder.path)
     if epoch:
-        return _outcome_of_file(target, options, *check_one_epoch(epoch, typed, search_deadline(options)))
+        return _verdict_message(target, options, *check_one_epoch(epoch, typed, search_deadline(options)))
     announce_run(folder, options)
     results, history, why_kept, error = check_again(folder, typed, search_deadline(options), report, save=options.save)
-    output = run_output(results, history, options, folder, target, is_report_stale=bool(why_kept))
+    if options.format == "json":
+        page = folder.report if folder.report.exists() and not why_kept else None
+        output = results_json(results, target, run=folder.path, report=page)
+    else:
+        spec, details = read_spec(folder), options.details
+        document = document_of_run(results, history, folder, spec, details=details, is_report_stale=bool(why_kept))
+        output = screen_text(document, details=details)
     kept = f"this verdict was not stored, because {why_kept}; add --save to store it" if why_kept else ""
     return _CheckMessage(output=output, error="\n".join(filter(None, (error, kept))), code=results.exit_code)
 
 
-def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:
+def _read_known(options: CheckOptions) -> tuple[KnownAnomaly, ...]:
     return read_known(Path(options.known)) if options.known else ()
 
 
@@ -239,16 +241,6 @@ def announce_run(folder: RunFolder, options: CheckOptions | None = None) -> None
     """Print a warning if the check of a run needs much memory. Without ``options``, estimate its report instead."""
     if folder.history.is_file():
         warn_about_memory(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
-
-
-def warn_about_memory(path: Path, need: float, options: HistoryOptions | None) -> None:
-    """Print a warning if ``need`` bytes are notable for a check, or for a report unless ``options`` are a check's."""
-    if isinstance(options, CheckOptions):
-        sentence = notice(f"the check of {path}", need, options.check_memory)
-    else:
-        sentence = notice(f"the report on {path}", need + REPORT if need else 0)
-    if sentence:
-        say(harmless(sentence))
 
 
 def in_run_folder(path: Path) -> bool:

@@ -14,7 +14,6 @@ from quorumquake.harness.cli.click_options import (
     dry_run_option,
     has_binary,
     joined,
-    load,
     names_workloads,
     output_file_option,
     path_option,
@@ -75,6 +74,21 @@ from quorumquake.harness.config.options import (
 )
 from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, JUNIT, MARKDOWN, SCENARIO, SOAK_TALLY
 from quorumquake.harness.core.errors import ExitCode, UsageError
+lazy from quorumquake.harness.cli import bug_report as bug_report_command
+lazy from quorumquake.harness.cli import commands, file_commands, history_commands, list_command, report_command
+lazy from quorumquake.harness.compare import command as compare_command
+lazy from quorumquake.harness.drill import command as drill_command
+lazy from quorumquake.harness.explore import search
+lazy from quorumquake.harness.explore.rounds import command as rounds_command
+lazy from quorumquake.harness.explore.simulated import command as simulated_command
+lazy from quorumquake.harness.fuzz import command as fuzz_command
+lazy from quorumquake.harness.gate import command as gate_command
+lazy from quorumquake.harness.guarantees import command as guarantees_command
+lazy from quorumquake.harness.isolation import command as isolation_command
+lazy from quorumquake.harness.past_bugs import command as past_bugs_command
+lazy from quorumquake.harness.selftest import command as selftest_command
+lazy from quorumquake.harness.selftest import soak as soak_command
+lazy from quorumquake.harness.test_driver import command as driver_command
 
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
 VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
@@ -165,7 +179,7 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     if has_binary(typed) and given["dry_run"] and given["save_scenario"]:
         raise UsageError("a dry run makes no image of a binary, so --save-scenario cannot name one: omit --dry-run")
     typed = with_run_images(typed, given["config"], dry_run=given["dry_run"])
-    return load("cli.commands").run(typed=typed, jobs=jobs, **given)
+    return commands.run(typed=typed, jobs=jobs, **given)
 
 
 @cli.command(cls=GroupedCommand)
@@ -199,14 +213,14 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     if cluster not in (None, SIMULATED, NEW_IN_DOCKER):
         raise UsageError(f"explore cannot search {cluster}, which the TOML file names: give {DOCKER} or {SIM}")
     if folder := typed.get("resume"):
-        cluster = load("explore.search").cluster_to_continue(Path(folder), cluster)
+        cluster = search.cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
-        return load("explore.rounds.command").explore_in_docker(workload, typed, junit)
+        return rounds_command.explore_in_docker(workload, typed, junit)
     if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff", "jobs", "dry-run") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD to search the simulated cluster, or search a real TiKV with {DOCKER}")
-    return load("explore.simulated.command").explore(workload, typed, junit)
+    return simulated_command.explore(workload, typed, junit)
 
 
 @cli.command(cls=GroupedCommand)
@@ -247,7 +261,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     With --requests, it plays the clients itself, and chooses their timestamps. With --against, it also sends the same
     requests to a second build, and lists what has changed.
     """
-    return load("fuzz.command").fuzz(file, with_images(typed), junit)
+    return fuzz_command.fuzz(file, with_images(typed), junit)
 
 
 @cli.command("test-driver", cls=GroupedCommand)
@@ -272,7 +286,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     Tries each capability that the driver claims, without faults, and only on keys below qq/driver/. For each broken
     rule it prints the request and the reply; the exit code is then 1.
     """
-    return load("test_driver.command").try_driver(typed)
+    return driver_command.try_driver(typed)
 
 
 @cli.command()
@@ -294,13 +308,13 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 )
 @CONFIG
 @_suite_options
-@watchable(lambda file, **_: load("gate.command").out_of(file))
+@watchable(lambda file, **_: gate_command.out_of(file))
 def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) -> ExitCode:
     """Run everything that a release must pass.
 
     FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
-    return load("gate.command").run_gate(file, typed, junit, **given)
+    return gate_command.run_gate(file, typed, junit, **given)
 
 
 @cli.command(cls=GroupedCommand)
@@ -338,7 +352,7 @@ def drill(
     side B is worse, and 3 if a figure needs more repeats.
     """
     options = with_images(typed, dry_run=given["dry_run"]) | ({"scenario": scenario} if scenario else {})
-    return load("drill.command").drill(options, limit, junit, **given)
+    return drill_command.drill(options, limit, junit, **given)
 
 
 @cli.command("past-bugs")
@@ -351,7 +365,7 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], **given: Any) -> Ex
     Runs a scenario for each bug on a new cluster in Docker, which takes about a minute each. A NAME such as tikv-13353
     chooses one bug by its issue.
     """
-    return load("past_bugs.command").past_bugs(names, typed, **given)
+    return past_bugs_command.past_bugs(names, typed, **given)
 
 
 @cli.command()
@@ -367,7 +381,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     A is the old release and B the new one: a run folder each, or a folder that contains run folders. Two folders of
     `drill` are compared row by row. The exit code is 1 if B is worse.
     """
-    return load("compare.command").compare(a, b, typed, out, upgrade)
+    return compare_command.compare(a, b, typed, out, upgrade)
 
 
 @cli.command(cls=GroupedCommand)
@@ -396,7 +410,7 @@ def guarantees(typed: dict[str, Any], **given: Any) -> ExitCode:
 
     A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
     """
-    return load("guarantees.command").guarantees(typed, **given)
+    return guarantees_command.guarantees(typed, **given)
 
 
 @cli.command()
@@ -409,7 +423,7 @@ def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
     quorumquake_kv and quorumquake_predicates, which it creates. The exit code is 1 if a level gives less than it
     promises.
     """
-    return load("isolation.command").survey_levels(url, typed)
+    return isolation_command.survey_levels(url, typed)
 
 
 @cli.command()
@@ -422,7 +436,7 @@ def check(**given: Any) -> ExitCode:
     Takes run folders, and files from this harness, Jepsen (EDN), Porcupine or a spreadsheet (CSV), also compressed
     (.gz). Each gets a verdict. The exit code is that of the worst.
     """
-    return load("cli.history_commands").check(**given)
+    return history_commands.check(**given)
 
 
 @cli.command()
@@ -434,7 +448,7 @@ def convert(**options: Any) -> ExitCode:
 
     The suffix of FILE chooses the format: .jsonl or .edn, also .gz. "-" is standard output.
     """
-    return load("cli.file_commands").convert(**options)
+    return file_commands.convert(**options)
 
 
 @cli.command()
@@ -446,7 +460,7 @@ def report(**options: Any) -> ExitCode:
 
     It also takes the folder of explore, fuzz or drill. Any other folder with run folders gets an index of them.
     """
-    return load("cli.commands").report(**options)
+    return report_command.report(**options)
 
 
 @cli.command()
@@ -465,7 +479,7 @@ def report(**options: Any) -> ExitCode:
 @names_workloads
 def replay(folder: str, **options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
-    return load("cli.commands").replay(folder, **options)
+    return commands.replay(folder, **options)
 
 
 @cli.command()
@@ -476,7 +490,7 @@ def known(**options: Any) -> ExitCode:
     Prints an entry for each anomaly. Add the link to the bug report and the date until which you accept it. RUN may
     also be the folder of explore or fuzz.
     """
-    return load("cli.commands").known(**options)
+    return commands.known(**options)
 
 
 @cli.command(cls=GroupedCommand)
@@ -496,7 +510,7 @@ def shrink(source: Path, **given: Any) -> ExitCode:
     A simulated run loses as many faults, operations and clients as possible. A run on a real TiKV is repeated on new
     clusters in Docker, with fewer kinds of faults and simpler options; the result says how often that scenario failed.
     """
-    return load("cli.commands").shrink(source, **given)
+    return commands.shrink(source, **given)
 
 
 @cli.command("bug-report")
@@ -509,7 +523,7 @@ def bug_report(**given: Any) -> ExitCode:
     Writes a text in Markdown and an archive, both without private keys and passwords. It sends nothing. RUN may also be
     the folder of explore or fuzz; each of its anomalies then gets a report.
     """
-    return load("cli.bug_report").write_bug_report(**given)
+    return bug_report_command.write_bug_report(**given)
 
 
 @cli.command()
@@ -522,7 +536,7 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 
     BUGS are names from `quorumquake list bugs`; without a name, all of them are tested.
     """
-    return load("selftest.command").selftest(bugs, typed.get("format"), scenarios, table)
+    return selftest_command.selftest(bugs, typed.get("format"), scenarios, table)
 
 
 @cli.command()
@@ -535,7 +549,7 @@ def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
     Runs all workloads but http and placement with all faults and modes, each time with other options. The cluster has
     no bug, so no run may have an anomaly.
     """
-    return load("selftest.soak").soak(runs, tally, output_of(typed))
+    return soak_command.soak(runs, tally, output_of(typed))
 
 
 @cli.command("list")
@@ -550,7 +564,7 @@ def list_(**options: Any) -> ExitCode:
 
     `quorumquake list faults` and `quorumquake list nemeses` both print the names that --nemesis takes.
     """
-    return load("cli.commands").list_(**options)
+    return list_command.list_(**options)
 
 
 for command in (*declared("commands"), new, doctor, build_client, hosts, keys, cluster):

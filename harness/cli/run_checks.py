@@ -10,7 +10,6 @@ from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
@@ -25,20 +24,18 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
-from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
+from quorumquake.harness.run.stored import check_of, saved_terms
 from quorumquake.harness.stored.own_code import UnnamedWorkload
 from quorumquake.harness.stored.records import lost_records
 from quorumquake.reports.document.model import Document
-from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
 from quorumquake.reports.run.document import run_document
-from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.run.story import build_story
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.terminal.pace import Pace
 from quorumquake.reports.words.verdicts import headline
-lazy from quorumquake.reports.run.html import write_epoch_report
+lazy from quorumquake.reports.run.html import write_epoch_report, write_report
 
 
 class Rechecked(NamedTuple):
@@ -79,7 +76,7 @@ def check_again(
         if pace.is_due():
             say(f"{epoch.number + 1:,} of {count(len(epochs_of(folder)), 'epoch')} judged")
 
-    check = check_under(read_spec(folder), terms, deadline)
+    check = check_of(read_spec(folder), terms, deadline)
     results, history = check_run(check, folder, interrupted=before.interrupted, report=report, on_epoch=on_epoch)
     if words := terms.words():
         results.terms = terms
@@ -141,57 +138,33 @@ def unchecked(folder: RunFolder) -> Results | None:
 
 def check_one_epoch(epoch: EpochFolder, typed: Terms, deadline: float) -> tuple[Results, History]:
     """Check one epoch of a long run by itself. Raise a UsageError if the epoch has no operations."""
-    check = check_under(read_spec(epoch.run), saved_terms(epoch.run) | typed, deadline)
+    check = check_of(read_spec(epoch.run), saved_terms(epoch.run) | typed, deadline)
     history = check.load(epoch)
     if history is None:
         raise UsageError(f"{epoch.path} has no operations")
     return check.diagnose(check.history(history, epoch.run, is_whole=False), history, epoch.run), history
 
 
-def run_output(
-    results: Results,
-    history: History,
-    output: DetailedOutput,
-    folder: RunFolder,
-    target: str = "",
-    *,
-    spec: RunSpec | None = None,
-    untested: Sequence[str] = (),
-    is_report_stale: bool = False,
-) -> str:
-    """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any.
-
-    Without the ``spec`` that the user has just run, the replay command has a placeholder for a driver.
-    ``untested`` and ``is_report_stale`` are as for ``run_document``.
-    """
-    report = folder.report if folder.report.exists() and not is_report_stale else None
-    if output.format == "json":
-        return results_json(results, target, run=folder.path, report=report)
-    document = document_of_run(
-        results, history, output, folder, spec=spec, untested=untested, is_report_stale=is_report_stale
-    )
-    return screen_text(document, details=output.details)
-
-
 def document_of_run(
     results: Results,
     history: History,
-    output: DetailedOutput,
     folder: RunFolder,
+    spec: RunSpec,
     *,
-    spec: RunSpec | None = None,
+    details: bool,
     untested: Sequence[str] = (),
     is_report_stale: bool = False,
 ) -> Document:
-    """The outcome of a run as a document. The arguments are as for ``run_output``."""
-    spec = spec or read_spec(folder)
-    seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
+    """Return the outcome of a run as a document; see ``run_document``.
+
+    With a stored ``spec``, the replay command has a placeholder for a driver.
+    """
     return run_document(
         results,
-        seen,
+        overview(history, spec.concurrency),
         folder,
-        details=output.details,
-        story=story,
+        details=details,
+        story=build_story(folder, results, history),
         replay_options=spec.replay_options(),
         untested=untested,
         is_report_stale=is_report_stale,

@@ -1,15 +1,14 @@
 """What a command prints before, during and after one run."""
 
 from contextlib import closing
+from functools import cache, partial
 from pathlib import Path
-
-import msgspec
 
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults
 from quorumquake.harness.check.memory_estimate import forecast
-from quorumquake.harness.cli.run_checks import document_of_run, run_output
+from quorumquake.harness.cli.run_checks import document_of_run
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import worst_code
@@ -21,6 +20,8 @@ from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.reports.document.lists import first_names_text
 from quorumquake.reports.document.publish import write_files
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.progress import LiveLine
 from quorumquake.reports.words.verdicts import planned_faults, tested_cluster
@@ -29,10 +30,7 @@ from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_
 
 def print_plan(plan: Plan, command: str, output_format: str | None, save_scenario: Path | None) -> None:
     """Print the fault schedule of a dry run below the ``command`` that would run it, and save its scenario if asked."""
-    announce_skipped_faults([plan])
-    announce_left_out(plan)
-    _announce_settings(plan)
-    forecast_memory(plan.spec)
+    _announce_plan(plan)
     if save_scenario:
         write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
     show(
@@ -40,7 +38,9 @@ def print_plan(plan: Plan, command: str, output_format: str | None, save_scenari
     )
 
 
-def _announce_settings(plan: Plan) -> None:
+def _announce_plan(plan: Plan) -> None:
+    announce_skipped_faults([plan])
+    announce_left_out(plan)
     for note in plan.notes:
         say(note)
     announce_notes([plan.cluster], [plan.spec])
@@ -50,15 +50,11 @@ def _announce_settings(plan: Plan) -> None:
 
 
 def announce_load(spec: RunSpec) -> None:
-    """Print the load that ``--rate auto`` has chosen."""
+    """Print the load that ``--rate auto`` has chosen, and a warning if the check will need much memory."""
     if spec.has_auto_rate:
         say(
             f"--rate auto: {count(spec.concurrency, 'client')} without pauses, up to {spec.rate:,g} operations a second"
         )
-
-
-def forecast_memory(spec: RunSpec) -> None:
-    """Print a warning if the check of the run will need much memory."""
     if sentence := forecast(spec):
         say(sentence)
 
@@ -76,10 +72,7 @@ def run_and_print(
     if kubernetes := facilities_of(plan.cluster).kubernetes:
         say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
-    announce_skipped_faults([plan])
-    announce_left_out(plan)
-    _announce_settings(plan)
-    forecast_memory(spec)
+    _announce_plan(plan)
     if judges_only_timestamps(plan.workload):
         name = type(plan.workload).__name__
         say(f"{name} has neither `kind` nor `checkers`: only the timestamps of its transactions are checked")
@@ -89,13 +82,17 @@ def run_and_print(
         say(finished.failure)
     modes = unused_modes(spec) if traits_of(plan.workload).has_transactions else ""
     untested = [first_names_text(list(plan.skipped_faults), after=": not available here"), modes]
-    text = run_output(finished.results, finished.history, output, finished.folder, spec=spec, untested=untested)
-    show(text.rstrip("\n"))
-    if modes and finished.results.valid is True and (output.details or output.format == "json"):
+    results, folder = finished.results, finished.folder
+    outcome = partial(
+        document_of_run, results, finished.history, folder, spec, details=output.details, untested=untested
+    )
+    document = cache(outcome)  # JSON alone needs none
+    if output.format == "json":
+        show(results_json(results, run=folder.path, report=folder.report if folder.report.exists() else None))
+    else:
+        show(screen_text(document(), details=output.details))
+    if modes and results.valid is True and (output.details or output.format == "json"):
         say(modes)
     if junit or markdown:
-        results, history, folder = finished.results, finished.history, finished.folder
-        document = document_of_run(results, history, output, folder, spec=spec, untested=untested)
-        code = write_files(document, junit=junit, markdown=markdown)
-        return msgspec.structs.replace(finished, code=worst_code([finished.code, code]))
+        finished.code = worst_code([finished.code, write_files(document(), junit=junit, markdown=markdown)])
     return finished

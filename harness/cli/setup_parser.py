@@ -8,7 +8,6 @@ import click
 
 from quorumquake.harness.cli.click_options import (
     CONFIG,
-    load,
     read_config,
     takes,
     with_shared,
@@ -25,6 +24,10 @@ from quorumquake.harness.config.options import (
     SERVERS,
 )
 from quorumquake.harness.core.errors import ExitCode, UsageError
+lazy from quorumquake.harness.cli import build_client as build_command
+lazy from quorumquake.harness.cli import hosts_commands, key_commands
+lazy from quorumquake.harness.cli import new as new_command
+lazy from quorumquake.harness.cli.doctor import command as doctor_command
 
 _DOCTOR_CLUSTER: Final = frozendict({
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
@@ -46,7 +49,7 @@ def new_workload(name: str) -> ExitCode:
 
     NAME names the workload, such as ticket-sales.
     """
-    click.echo(load("cli.new").new_workload(name, Path.cwd()))
+    click.echo(new_command.new_workload(name, Path.cwd()))
     return ExitCode.VALID
 
 
@@ -57,7 +60,7 @@ def new_scenario(name: str) -> ExitCode:
 
     NAME names the row, such as store-dies.
     """
-    click.echo(load("cli.new").new_scenario(name, Path.cwd()))
+    click.echo(new_command.new_scenario(name, Path.cwd()))
     return ExitCode.VALID
 
 
@@ -73,14 +76,14 @@ def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
     """
     if "nemesis" not in typed:
         raise UsageError("name the faults that need rights, such as --nemesis partition,kill,pause; or none, or all")
-    click.echo(load("cli.new").new_k8s(namespace, typed["nemesis"], Path.cwd()))
+    click.echo(new_command.new_k8s(namespace, typed["nemesis"], Path.cwd()))
     return ExitCode.VALID
 
 
 @new.command("examples")
 def new_examples() -> ExitCode:
     """Copy the manual's examples to examples/ in this folder."""
-    click.echo(load("cli.new").new_examples(Path.cwd()))
+    click.echo(new_command.new_examples(Path.cwd()))
     return ExitCode.VALID
 
 
@@ -101,9 +104,7 @@ def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
             )
         file.pop("cluster", None)
     images = {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}
-    return load("cli.doctor.command").doctor(
-        with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file)
-    )
+    return doctor_command.doctor(with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
 
 
 @click.command("build-client", cls=Command)
@@ -114,7 +115,7 @@ def build_client(typed: dict[str, Any]) -> ExitCode:
     It needs neither Docker nor a cluster, and builds nothing if the cache or the installed wheel has the library.
     Otherwise the first run on a real cluster builds it.
     """
-    return load("cli.build_client").build_client(typed.get("client", "client-go"), typed.get("format", "text"))
+    return build_command.build_client(typed.get("client", "client-go"), typed.get("format", "text"))
 
 
 @click.command(cls=Command)
@@ -128,7 +129,7 @@ def hosts(url: str, typed: dict[str, Any], config: Path | None, **options: Any) 
     if url or not options["compose"]:  # a project of Compose needs no address
         found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_config(config))
         url, typed = found.get("cluster", ""), {name: found[name] for name in CERTIFICATES if name in found}
-    return load("cli.hosts_commands").draft(url, typed=typed, **options)
+    return hosts_commands.draft(url, typed=typed, **options)
 
 
 @click.command(cls=Command)
@@ -142,7 +143,7 @@ def keys(typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode
     It touches only keys that look like ours, and never those of a run that is going.
     """
     typed = with_shared(typed, read_config(config), _DOCTOR_CLUSTER | ACCESS | _RAW_KEYS)
-    return load("cli.key_commands").keys(typed, **options)
+    return key_commands.keys(typed, **options)
 
 
 def _with_own_cluster(typed: dict[str, Any], file: dict[str, Any]) -> dict[str, Any]:

@@ -4,11 +4,11 @@ The password leaves the URL as soon as an option is read, so no spec, file, repo
 to an environment variable, which client processes inherit; their command lines would show it to all users.
 """
 
-import hashlib
 import os
 import re
 from typing import Final, NamedTuple
-from urllib.parse import parse_qsl, quote, unquote, urlsplit
+lazy import hashlib
+lazy from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 from quorumquake.harness.core.errors import UsageError
 

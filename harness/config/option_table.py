@@ -16,7 +16,7 @@ from quorumquake.harness.config.option_types import (
     SETTINGS,
     OptionType,
 )
-from quorumquake.harness.config.public_options import public_value
+lazy from quorumquake.harness.config.public_options import public_value
 
 # What an option may need.
 SIM: Final = "--cluster sim"

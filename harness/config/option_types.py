@@ -1,12 +1,12 @@
 """The types of the values that options accept."""
 
-import ipaddress
 import os
 import re
 import shlex
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeGuard
+lazy import ipaddress
 
 import msgspec
 
@@ -17,8 +17,8 @@ from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.records.drill.disasters import PreludeStep
 from quorumquake.harness.records.traces import PLACEHOLDER
+lazy from quorumquake.harness.records.drill.disasters import PreludeStep
 
 NONE: Final = "none"  # stands for an empty list of names
 MIXED: Final = "mixed"  # each transaction draws its own mode

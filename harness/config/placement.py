@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from quorumquake.harness.config.option_types import FILE
 from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import YAML_SIZE, read_bytes
 from quorumquake.harness.core.text import listed, printable
+lazy from quorumquake.harness.core.input_limits import YAML_SIZE, read_bytes
 
 Role = Literal["leader", "voter", "follower", "learner"]
 

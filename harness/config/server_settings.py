@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from quorumquake.harness.config.toml_file import parse_toml
-from quorumquake.harness.core.credentials import is_secret_name, without_secrets
 from quorumquake.harness.core.errors import UsageError
+lazy from quorumquake.harness.config.toml_file import parse_toml
+lazy from quorumquake.harness.core.credentials import is_secret_name, without_secrets
 
 _SETTING: Final = re.compile(r"\s*((?:tikv|pd)(?:\.[\w-]{1,100}){1,8})\s*=\s*(\S.*?)\s*", re.ASCII)
 

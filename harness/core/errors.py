@@ -1,9 +1,9 @@
 """Errors and exit codes. This module imports only the standard library: it reports missing packages."""
 
-import difflib
 import re
 from collections.abc import Collection, Iterable
 from enum import IntEnum
+lazy import difflib
 
 lazy from quorumquake.harness.system.install_hint import install_hint
 

@@ -12,8 +12,9 @@ from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.links import link_words, links_in
-from quorumquake.harness.history.other_tools import importers
 from quorumquake.harness.history.request_notes import Note, afterwards_in, request_words
+lazy from quorumquake.harness.history.importers.faults import spans_of
+lazy from quorumquake.harness.history.importers.loading import faults_in
 
 # The measurement at the removal of a fault that says why it was not in force all the time.
 ERROR_IN_FORCE = "error_while_in_force"
@@ -114,7 +115,7 @@ def read_faults(ops: Sequence[Op], end: int) -> list[InjectedFault]:
         end: time of the last entry of the history, in ns.
     """
     if _are_foreign(ops):
-        return importers().faults_in(ops, end)
+        return faults_in(ops, end)
     found: dict[tuple[str, str], InjectedFault] = {}
     pending: dict[tuple[str, str], Op] = {}
     active: dict[tuple[str, str], InjectedFault] = {}
@@ -163,7 +164,7 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
         clock = np.arange(history.n)
         ops = [op.replace(time=op.index) for op in ops]
     faults = read_faults(ops, int(clock[-1]))
-    unclear = importers().unclear_from(ops) if _are_foreign(ops) else None
+    unclear = spans_of(ops).unclear_ns if _are_foreign(ops) else None
     afterwards = afterwards_in(faults)
     found: list[Anomaly] = []
     for anomaly in anomalies:

@@ -17,13 +17,13 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error
-from quorumquake.harness.history.other_tools import importers
 from quorumquake.harness.history.reader import read
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
 from quorumquake.harness.history.shallow import decode_shallow
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.results import Reading
+lazy from quorumquake.harness.history.importers import loading
 
 _READ_OPS: Final = 256  # operations to read from the file at once
 
@@ -112,7 +112,7 @@ class History:
         source = path if isinstance(path, Source) else open_history(path)
         if is_of_run(source):
             return load_in_format(source, JsonLines(), encoder)
-        return importers().load(source, encoder)
+        return loading.load(source, encoder)
 
     @staticmethod
     def from_ops(ops: Iterable[Op], encoder: RowEncoder | None = None) -> History:

@@ -27,6 +27,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of
 from quorumquake.nemesis.executor.executor import Executor
 from quorumquake.nemesis.steps import REST_NS
@@ -74,7 +75,7 @@ def _final_phases(run: Run) -> list[Generator]:
     if isinstance(workload, Inspects):
         last.append(workload.inspection(_paced(workload.generator(), LoadRate(spec.rate), "rate after the faults")))
     if run.folder is not None and run.cluster.pd_addresses and isinstance(workload, ReadsBack):
-        judge = partial(check_run, check_of(spec, known=()), run.folder, in_progress=True)
+        judge = partial(check_run, check_of(spec, Terms(known=())), run.folder, in_progress=True)
         last.append(clients(readback(workload, spec.readback, judge)))
     return last
 

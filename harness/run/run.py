@@ -38,12 +38,13 @@ from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, scenario_of, write_scenario
-from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.run.stored import check_of
 from quorumquake.harness.stored.records import record_sizes
 from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.nemesis.journal_healing import stopped_by
 lazy from quorumquake.harness.run.kubernetes import run_in_job
+lazy from quorumquake.reports.run.html import write_report
 
 
 class Finished(msgspec.Struct):

@@ -1,12 +1,10 @@
-"""The check and the report of a recorded run, with the features of the catalogue. Nothing here needs a cluster."""
+"""Checks a recorded run with the features of the catalogue. Nothing here needs a cluster."""
 
 import dataclasses
 import math
-from collections.abc import Mapping, Sequence
-from pathlib import Path
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Final
 
-from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -22,7 +20,8 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.stored.own_code import UnnamedWorkload, naming
-lazy from quorumquake.reports.run.html import write_run_report
+
+_AS_IN_SPEC: Final = Terms()
 
 
 def features_of(spec: RunSpec) -> Features:
@@ -30,43 +29,8 @@ def features_of(spec: RunSpec) -> Features:
     return Features(spec, FEATURES)
 
 
-def check_of(
-    spec: RunSpec,
-    models: Sequence[str] = (),
-    deadline: float = math.inf,
-    known: Sequence[KnownAnomaly] | None = None,
-    *,
-    only_new: bool = False,
-    advisory: Mapping[str, str] | None = None,
-) -> Check:
-    """Make the ``Check`` for the histories of a run.
-
-    Args:
-        spec: the spec of the run.
-        models: the consistency models that must hold. Empty: the models in the spec, or the workload's claim.
-        deadline: when searches give up, in seconds of ``time.process_time()``.
-        known: the accepted anomalies; None: the entries that the spec has stored.
-        only_new: whether to accept today's shipped findings, instead of those that the spec has stored, if any.
-        advisory: values for options such as ``broken-rules``, which replace the spec's.
-    """
-    terms = terms_of(models, known, only_new=only_new, advisory=advisory)
-    return check_under(spec, terms, deadline)
-
-
-def terms_of(
-    models: Sequence[str] = (),
-    known: Sequence[KnownAnomaly] | None = None,
-    *,
-    only_new: bool = False,
-    advisory: Mapping[str, str] | None = None,
-) -> Terms:
-    """Return the terms for these arguments of ``check_of``."""
-    shipped = acceptable_findings() if only_new else None
-    return Terms(tuple(models), None if known is None else tuple(known), shipped, dict(advisory or {}))
-
-
-def check_under(spec: RunSpec, terms: Terms, deadline: float = math.inf) -> Check:
-    """Make the ``Check`` for the histories of a run, with ``terms`` in place of the run's options."""
+def check_of(spec: RunSpec, terms: Terms = _AS_IN_SPEC, deadline: float = math.inf) -> Check:
+    """Make the ``Check`` for the histories of a run. ``terms`` replace its options; see ``Check`` for the rest."""
     changes: dict[str, Any] = {
         each.field: terms.advisory[name] for name, each in ADVISORY.items() if name in terms.advisory
     }
@@ -107,8 +71,8 @@ def judge_run(
     """
     with naming([workload] if workload else []):
         spec = read_spec(folder)
-    check = check_under(spec, saved_terms(folder) | terms_of(models, known), deadline)
-    return check_run(check, folder, interrupted=interrupted, report=report)
+    terms = saved_terms(folder) | Terms(tuple(models), None if known is None else tuple(known))
+    return check_run(check_of(spec, terms, deadline), folder, interrupted=interrupted, report=report)
 
 
 def judge(
@@ -139,21 +103,5 @@ def judge(
     Raises:
         UsageError: the history is malformed, or the spec has unknown names.
     """
-    check = check_of(spec, models, deadline, known)
+    check = check_of(spec, Terms(tuple(models), tuple(known)), deadline)
     return check.history(history, is_whole=not is_part, interrupted=interrupted, exits=exits, report=report)
-
-
-def write_report(
-    folder: RunFolder, history: History, *, trace_url: str = "", warning: str = "", results: Results | None = None
-) -> Path:
-    """Write ``report.html`` into a run folder and return its path.
-
-    The same folder gives the same bytes. Missing files count as empty: the run may have been killed before its end.
-    ``trace_url`` takes the place of the run's ``--trace-url``. The page shows a ``warning`` beside the run's.
-    It shows ``results`` instead of the stored ones.
-
-    Raises:
-        UsageError: the options or the results of the run are damaged.
-        EnvironmentFailure: the report cannot be written.
-    """
-    return write_run_report(folder, history, trace_url=trace_url, warning=warning, results=results)

@@ -10,9 +10,8 @@ import math
 import os
 import signal
 import socket
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
@@ -73,19 +72,6 @@ def run_limited(limits: Limits, work: Callable[[Callable[[bytes], None]], None])
         return ChildResult("interrupted", reports)
     finally:
         child.kill()
-
-
-@contextlib.contextmanager
-def interrupt_on(number: signal.Signals) -> Iterator[None]:
-    """Let this signal raise KeyboardInterrupt, as SIGINT does. Only the main thread can handle signals."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    previous = signal.signal(number, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        signal.signal(number, previous)
 
 
 def _watch(child: Child, limits: Limits, reports: list[bytearray]) -> Ended:

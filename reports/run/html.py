@@ -71,7 +71,7 @@ from quorumquake.reports.words.verdicts import headline, leading_anomaly
 _FAULTS: Final = 200
 
 
-def write_run_report(
+def write_report(
     folder: RunFolder,
     history: History,
     *,
@@ -80,6 +80,9 @@ def write_run_report(
     results: Results | None = None,
 ) -> Path:
     """Write ``report.html`` into a run folder and return its path.
+
+    The same folder gives the same bytes. Missing files count as empty: the run may have been killed before its end.
+    ``trace_url`` replaces the run's ``--trace-url``, and ``results`` the stored ones. The page adds the ``warning``.
 
     Raises:
         UsageError: the options or the results of the run are damaged.

@@ -6,18 +6,19 @@ from typing import Any, Final, override
 
 import click
 
-from quorumquake.harness.cli.click_options import CONFIG, load, takes, with_run_images
+from quorumquake.harness.cli.click_options import CONFIG, takes, with_run_images
 from quorumquake.harness.cli.help_layout import CommandGroup, GroupedCommand
 from quorumquake.harness.config.command_options import BINARIES, DETAILED_OUTPUT, PAGE
 from quorumquake.harness.config.option_types import PAIRS
 from quorumquake.harness.config.options import OUTPUT
 from quorumquake.harness.core.errors import ExitCode, UsageError, similar_name, unknown_name
 from quorumquake.harness.lab.options import LAB_PAGE, OF_LAB
+lazy from quorumquake.harness.cli.lab import start as start_command
+lazy from quorumquake.harness.lab import terminal
 lazy from quorumquake.harness.records.orders import Heal, Inject, LabOrder, SetRate, WaitFor, WriteNote
 
 START: Final = "start"
 
-_TERMINAL: Final = "lab.terminal"
 _PORT: Final = frozendict({"port": replace(PAGE["port"], help="Port of the lab, if several are running.")})
 _MISTYPED: Final = 0.75  # the likeness to a command from which a word is taken for no workload
 
@@ -56,11 +57,11 @@ def start(workload: str | None, typed: dict[str, Any], config: Path | None) -> E
     """
     if workload in lab.commands:
         raise UsageError(f"put the options behind the word {workload}")
-    return load("cli.lab.start").start(workload, with_run_images(typed, config), config)
+    return start_command.start(workload, with_run_images(typed, config), config)
 
 
 def _give(order: LabOrder, typed: dict[str, Any]) -> ExitCode:
-    return load(_TERMINAL).give(order, typed.get("port"))
+    return terminal.give(order, typed.get("port"))
 
 
 def _given(**values: str | None) -> dict[str, str]:
@@ -128,14 +129,14 @@ def wait(typed: dict[str, Any], **options: str | None) -> ExitCode:
         return _give(WaitFor(wait=given), typed)
     if given:
         raise UsageError(f"--{next(iter(given))} needs a STATE, such as leaders-left")
-    return load(_TERMINAL).wait_until_open(typed.get("port"))
+    return terminal.wait_until_open(typed.get("port"))
 
 
 @lab.command()
 @takes(_PORT, OUTPUT)
 def status(typed: dict[str, Any]) -> ExitCode:
     """Print the servers, the faults and the anomalies so far."""
-    return load(_TERMINAL).status(typed)
+    return terminal.status(typed)
 
 
 @lab.command()
@@ -145,4 +146,4 @@ def end(typed: dict[str, Any]) -> ExitCode:
 
     The exit code is that of the lab.
     """
-    return load(_TERMINAL).end(typed.get("port"))
+    return terminal.end(typed.get("port"))

@@ -1,4 +1,4 @@
-"""Loads a history from a file of any known format. This module implements ``other_tools.Importers``."""
+"""Loads a history from a file of any known format."""
 
 import copy
 from collections.abc import Iterator, Sequence
@@ -10,10 +10,9 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.format import JsonLines, validated
 from quorumquake.harness.history.history import History, is_of_run, load_in_format
 from quorumquake.harness.history.importers.detection import format_of, with_meaning
-from quorumquake.harness.history.importers.faults import Span, meanings, spans_of
+from quorumquake.harness.history.importers.faults import Span, spans_of
 from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.importers.records import Plain, Unusual
-from quorumquake.harness.history.importers.words import says_absent as says_absent  # noqa: PLC0414 (of the interface)
 from quorumquake.harness.history.reader import OtherKind
 from quorumquake.harness.history.source import Source
 
@@ -72,13 +71,3 @@ def _fault_of(span: Span, end: int) -> InjectedFault:
         measured={},
         verified=False,
     )
-
-
-def unclear_from(ops: Sequence[Op]) -> int | None:
-    """Return the time of the first operation of a nemesis whose meaning is unclear; None if there is none."""
-    return spans_of(ops).unclear_ns
-
-
-def ends_fault(name: str, names: Sequence[str]) -> bool:
-    """Return whether an operation of a nemesis ends a fault. ``names`` has all its names, as they first appear."""
-    return meanings(names)[name] == "end"

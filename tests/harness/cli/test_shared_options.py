@@ -35,7 +35,8 @@ def options_of(monkeypatch):
             return command
 
     for module in (parser, setup_parser):
-        monkeypatch.setattr(module, "load", lambda _: Commands())
+        for name in [name for name in vars(module) if name.endswith(("_command", "commands"))]:
+            monkeypatch.setitem(vars(module), name, Commands())  # `setattr` would carry out the lazy import
 
     def call(text, words):
         Path("quorumquake.toml").write_text(text)
@@ -70,9 +71,7 @@ def test_a_continued_search_keeps_its_options(options_of):
 
 
 def test_a_binary_gets_the_pd_of_the_file(options_of, monkeypatch):
-    load = click_options.load
-    binaries = SimpleNamespace(with_images=lambda typed, **_: typed)
-    monkeypatch.setattr(click_options, "load", lambda name: binaries if name == "run.binaries" else load(name))
+    monkeypatch.setattr(click_options, "binaries", SimpleNamespace(with_images=lambda typed, **_: typed))
     Path("tikv-server").touch()
     for command in ("run bank", "drill"):
         options = options_of('cluster = "sim"\nversion = "v8.5.7"', f"{command} --kv-binary tikv-server")

@@ -24,7 +24,8 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.harness.run.stored import judge_run, write_report
+from quorumquake.harness.run.stored import judge_run
+from quorumquake.reports.run.html import write_report
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.known import draft_entry

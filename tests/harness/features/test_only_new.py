@@ -8,6 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.cli.run_checks import check_again
@@ -20,11 +21,13 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.harness.run.stored import judge, judge_run, terms_of, write_report
+from quorumquake.harness.run.stored import judge, judge_run
 from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.run.html import write_report
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import first_finding
@@ -219,7 +222,7 @@ def test_a_stored_run_keeps_what_it_accepted_after_the_bug_got_a_fix(fix, code, 
     assert PD_BUG in read_spec(folder).shipped
     monkeypatch.setitem(shipped_findings(), PD_BUG, replace(shipped_findings()[PD_BUG], fixed_in=(fix,)))
     assert judge_run(folder)[0].exit_code == ExitCode.VALID
-    today = check_again(folder, terms_of(only_new=True)).results
+    today = check_again(folder, Terms(shipped=acceptable_findings())).results
     assert today.exit_code == code
     assert labels(today)[1] == ([] if code == ExitCode.VALID else ["regression"])
 

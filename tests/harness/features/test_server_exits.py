@@ -19,9 +19,11 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.harness.run.stored import check_of, judge_run, write_report
+from quorumquake.harness.run.stored import check_of, judge_run
+from quorumquake.reports.run.html import write_report
 from quorumquake.reports.statistics.overview import overview
 from tests.reports import made
 
@@ -102,7 +104,7 @@ def test_equal_crashes_are_shown_once_and_the_results_keep_each(folder):
 def test_a_run_gives_up_only_for_an_anomaly_that_it_does_not_accept(folder, exits, text, certain):
     folder.write_json(folder.exits, exits)
     known = [KnownAnomaly("server-crash", text, "https://example.com/1", "2099-12-31")]
-    assert whole_run.has_certain_anomaly(check_of(read_spec(folder), known=known), folder) == certain
+    assert whole_run.has_certain_anomaly(check_of(read_spec(folder), Terms(known=tuple(known))), folder) == certain
 
 
 @pytest.mark.parametrize(("client", "certain"), [("client-go", True), ("tikv-client", False)])

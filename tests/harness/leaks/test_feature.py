@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.leaks.checker import judge_leaks
+from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.check import assumptions
 from quorumquake.harness.check.findings import reported_findings
@@ -28,10 +29,12 @@ from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.leaks.feature import LeakWatch
 from quorumquake.harness.records.leaks import NO_GAUGE, USAGE, Reading
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.run.stored import check_of
 from quorumquake.reports.campaigns.many_runs import reported_phrase
+from quorumquake.reports.run.html import write_report
 from quorumquake.reports.words.advisory import finding_sentence
 from tests.harness.features.alone import unjoined
 from tests.support.leaks import BOUNDS_MS, reading, record
@@ -109,13 +112,14 @@ def original(tmp_path_factory):
     return folder
 
 
-def copy_with(original, path, entries, leaks=None, **options):
+def copy_with(original, path, entries, leaks=None, *, known=None, only_new=False):
     """Return a checked copy of a simulated run that claims to be from Docker, and has these entries."""
     folder = RunFolder(shutil.copytree(original.path, path))
     USAGE.path(folder).write_bytes(
         entries if isinstance(entries, bytes) else msgspec.json.Encoder().encode_lines(entries)
     )
-    results, history = check_run(check_of(read_spec(folder), advisory=leaks and {"leaks": leaks}, **options), folder)
+    terms = Terms((), known, acceptable_findings() if only_new else None, {"leaks": leaks} if leaks else {})
+    results, history = check_run(check_of(read_spec(folder), terms), folder)
     folder.write_json(folder.results, results)
     return running.Finished(folder, read_results(folder), history, ExitCode(results.exit_code), "", False)
 

@@ -11,20 +11,23 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.check import assumptions
 from quorumquake.harness.check.known_file import draft_entries, read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.cli import invoke
-from quorumquake.harness.cli.run_checks import run_output
-from quorumquake.harness.config.command_options import output_of
+from quorumquake.harness.cli.run_checks import document_of_run
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.rules import RuleResults
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.rules import feature as broken_rules
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import check_of, features_of, write_report
+from quorumquake.harness.run.stored import check_of, features_of
+from quorumquake.reports.document.screen import screen_text
+from quorumquake.reports.run.html import write_report
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.message_files import write_record
 from tests.support.relabelled_runs import edit_json
@@ -51,9 +54,10 @@ def run(original, tmp_path, monkeypatch):
     run = SimpleNamespace(folder=RunFolder(shutil.copytree(original.path, tmp_path / "run")), checker=mock.Mock())
     monkeypatch.setattr(broken_rules, "check_rules", run.checker)
 
-    def check(*found, in_progress=False, broken_rules=None, **options):
+    def check(*found, in_progress=False, broken_rules=None, known=None, only_new=False):
         run.checker.return_value = rules_with(*found)
-        how = check_of(read_spec(run.folder), advisory=broken_rules and {"broken-rules": broken_rules}, **options)
+        advisory = {"broken-rules": broken_rules} if broken_rules else {}
+        how = check_of(read_spec(run.folder), Terms((), known, acceptable_findings() if only_new else None, advisory))
         results, run.history = check_run(how, run.folder, in_progress=in_progress)
         run.folder.write_json(run.folder.results, results)
         return read_results(run.folder)
@@ -201,7 +205,9 @@ def test_a_breach_says_what_else_may_be_to_blame(run):
 @pytest.mark.long
 @pytest.mark.parametrize("how", ["report", "fail"])
 def test_all_reports_show_the_messages_in_order(run, how):
-    terminal = run_output(run.check(broken(), broken_rules=how), run.history, output_of({"details": True}), run.folder)
+    results = run.check(broken(), broken_rules=how)
+    document = document_of_run(results, run.history, run.folder, read_spec(run.folder), details=True)
+    terminal = screen_text(document, details=True)
     page = write_report(run.folder, run.history).read_text()
     assert invoke(["bug-report", str(run.folder.path)]) == 0
     issue = (run.folder.path / "bug-report.md").read_text()

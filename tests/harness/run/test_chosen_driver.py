@@ -10,9 +10,8 @@ from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.cli.commands import _spec_for_replay
-from quorumquake.harness.cli.run_checks import run_output
+from quorumquake.harness.cli.run_checks import document_of_run
 from quorumquake.harness.compare.conditions import other_options
-from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, Op
@@ -30,6 +29,7 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import features_of
+from quorumquake.reports.document.screen import screen_text
 from tests.support.rounds import draw_of
 
 PD = "pd://127.0.0.1:1"  # the tests only plan
@@ -69,9 +69,10 @@ def stored(path, plan):
 def test_the_replay_command_names_the_typed_driver_but_not_a_stored_one(tmp_path):
     plan = planned(driver="mine async")
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder())
-    run = (Results(), history, output_of({"details": True}), stored(tmp_path / "run", plan))
-    assert f"replay {tmp_path}/run --driver 'mine async'" in run_output(*run, spec=plan.spec)
-    assert f"replay {tmp_path}/run --driver COMMAND" in run_output(*run)
+    folder = stored(tmp_path / "run", plan)
+    for spec, driver in ((plan.spec, "'mine async'"), (read_spec(folder), "COMMAND")):
+        text = screen_text(document_of_run(Results(), history, folder, spec, details=True), details=True)
+        assert f"replay {tmp_path}/run --driver {driver}" in text
 
 
 def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():

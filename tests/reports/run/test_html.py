@@ -15,8 +15,7 @@ from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run.stored import write_report
-from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.html import render_report, write_report
 from quorumquake.reports.servers import node_logs as log_windows
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.run_facts import run_facts

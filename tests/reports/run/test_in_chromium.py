@@ -19,9 +19,8 @@ from quorumquake.harness.core.verdict import Anomaly, Edge, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LeaderChange
-from quorumquake.harness.run.stored import write_report
 from quorumquake.reports.index.page import find_runs, write_index
-from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.html import render_report, write_report
 from quorumquake.reports.servers.node_logs import NodeLogs
 from tests.reports import made
 from tests.support.needs import need_program

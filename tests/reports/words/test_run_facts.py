@@ -6,7 +6,7 @@ import pytest
 
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run.stored import write_report
+from quorumquake.reports.run.html import write_report
 from quorumquake.reports.words.run_facts import merged_facts, run_facts
 from tests.reports import made
 

@@ -10,7 +10,6 @@ from quorumquake.cluster.tikv import data_archive
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.harness.system.subprocess_limits import interrupt_on
 from tests.support.docker.shell import SUBNET
 
 pytestmark = pytest.mark.long
@@ -33,8 +32,12 @@ def test_containers_and_volumes_go_after_an_abandoned_copy_and_a_signal_in_the_c
 
     monkeypatch.setattr(data_archive, "MOST_BYTES", 0)
     monkeypatch.setattr("quorumquake.harness.run.run.check_run", check)
-    with interrupt_on(signal.SIGTERM), pytest.raises(KeyboardInterrupt):
-        run(plan)
+    usual = signal.signal(signal.SIGTERM, signal.default_int_handler)  # as in a command
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            run(plan)
+    finally:
+        signal.signal(signal.SIGTERM, usual)
     assert shell.clusters() == []
     assert len(volumes) == 2
     assert volumes.isdisjoint(each.name for each in docker_engine.volumes.list())
