@@ -84,13 +84,11 @@ class Placement(SingleKeys):
 
 @contextlib.asynccontextmanager
 async def _pd(store: Store) -> AsyncIterator[PdApi]:
-    api = PdApi(store.pd_addresses)
     try:
-        yield api
+        async with PdApi(store.pd_addresses) as api:
+            yield api
     except PdError as error:
         raise UnavailableBeforeCommit(str(error)) from None
-    finally:
-        await api.close()
 
 
 def find_misplaced(history: History) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ import contextlib
 import socket
 import ssl
 from collections.abc import Sequence
+from http import HTTPStatus
 from typing import Final
 
 from quorumquake.cluster.api import Store
@@ -53,22 +54,20 @@ async def check_access(addresses: Sequence[str], access: Access, *, for_clients:
         UsageError: a file of ``access`` cannot be used.
         EnvironmentFailure: the cluster does not go together with ``access``.
     """
-    api = ScopedPdApi(addresses, access, HostsFile(), TIMEOUT_S)
-    try:
-        await api.version()
-        if access.keyspace:
-            await check_keyspace(api)
-        if access.cacert:
-            stores = [store.address for store in await api.stores() if store.state == "Up"]
-            await _check_servers("the store", stores, access)
-        if for_clients:
-            await _check_names(api)
-    except PdError:
-        await _check_servers("PD", addresses, access)
-    except LookupError, TypeError, ValueError, AttributeError:
-        pass  # an answer in another format; the clients will say that no PD answers
-    finally:
-        await api.close()
+    async with ScopedPdApi(addresses, access, HostsFile(), TIMEOUT_S) as api:
+        try:
+            await api.version()
+            if access.keyspace:
+                await check_keyspace(api)
+            if access.cacert:
+                stores = [store.address for store in await api.stores() if store.state == "Up"]
+                await _check_servers("the store", stores, access)
+            if for_clients:
+                await _check_names(api)
+        except PdError:
+            await _check_servers("PD", addresses, access)
+        except LookupError, TypeError, ValueError, AttributeError:
+            pass  # an answer in another format; the clients will say that no PD answers
 
 
 async def _check_names(api: ScopedPdApi) -> None:
@@ -96,7 +95,7 @@ async def check_keyspace(api: PdApi) -> None:
             raise EnvironmentFailure(
                 f"the cluster has no keyspace {name}: use --keyspace DEFAULT, or one that `pd-ctl keyspace list` shows"
             ) from None
-        if ": 404 " in str(error):
+        if HTTPStatus.NOT_FOUND in error.statuses:
             raise EnvironmentFailure("this PD is too old to have keyspaces: omit --keyspace") from None
         return
     if state != "ENABLED":

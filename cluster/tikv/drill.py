@@ -7,7 +7,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 import httpx
 
@@ -15,10 +15,11 @@ from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SLOW_SCORE, 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.pd.api import PdError, region_from
+from quorumquake.cluster.tikv.pd.api import PdError
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv.settings.timers import failover_timers, positive_number
 from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.status.configuration import read_configuration
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
 from quorumquake.cluster.tikv.status.metrics_page import fetch_page, samples_in
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
@@ -30,7 +31,6 @@ _CALL_S: Final = 1.0
 _QUIET_S: Final = 10.0
 _PAGE_S: Final = 5.0
 _OF_PROCESS: Final = ("process_start_time_seconds", "process_cpu_seconds_total", "process_resident_memory_bytes")
-_MOST_REGIONS: Final = 10_000
 _EVICTOR: Final = "evict-slow-store-scheduler"
 _CLEAN_UP_S: Final = 1.0  # a removed scheduler saves its state once more, which must not replace that of the new one
 _OF_EVICTOR: Final = ("recovery-duration", "batch", "enable-network-slow-store")
@@ -53,14 +53,6 @@ _QUERY_ERRORS: Final = (
 )  # fmt: skip
 
 
-class _Api(RecoveryApi):
-    async def get(self, path: str) -> Any:
-        return await self._ask("GET", path)
-
-    async def post(self, path: str, content: Any) -> None:
-        await self._ask("POST", path, content)
-
-
 class TikvLookout:
     """Implements ``cluster.api.drill.Lookout``, which describes the methods.
 
@@ -76,7 +68,7 @@ class TikvLookout:
     ) -> None:
         self._members = {name_at(address): address for address in pd_addresses}
         self.members: Sequence[str] = list(self._members)
-        self._api = _Api(list(self._members.values()), _CALL_S, access)
+        self._api = RecoveryApi(list(self._members.values()), _CALL_S, access)
         self._http = access.http_client(_CALL_S)
         self._access = access
         self._name_at = name_at
@@ -100,10 +92,8 @@ class TikvLookout:
         with contextlib.suppress(*_QUERY_ERRORS):
             await self._api.key_prefix()
             keys = self._encoded = self._encoded or [self._api.encode(key) for key in self._keys]
-            query = f"key={quote(keys[0], safe='')}&end_key={quote(keys[-1] + bytes(1), safe='')}&limit={_MOST_REGIONS}"
-            answer = await self._api.get(f"/regions/key?{query}")
             found = []
-            for region in sorted(map(region_from, answer["regions"] or ()), key=lambda region: region.start):
+            for region in await self._api.regions_between(keys[0], keys[-1] + b"\0"):
                 end = bisect_left(keys, region.end) if region.end else len(keys)
                 own = range(bisect_left(keys, region.start), end)
                 leader = self._name_of(region.leader) if region.leader else ""
@@ -115,7 +105,7 @@ class TikvLookout:
     async def count_regions(self) -> int | None:
         """Ask PD for the number of regions."""
         with contextlib.suppress(*_QUERY_ERRORS):
-            return int((await self._api.get("/regions/count"))["count"])
+            return int((await self._api.ask("GET", "/regions/count"))["count"])
         return None
 
     async def pd_leader(self) -> str | None:
@@ -150,19 +140,19 @@ class TikvLookout:
             leaders: dict[str, int] = {}
             busy: list[str] = []
             of_networks: list[int] = []  # slow scores
-            for entry in (await self._api.get("/stores"))["stores"]:
-                store = entry["store"]
+            for entry in (await self._api.ask("GET", "/stores"))["stores"]:
+                store, status = entry["store"], entry.get("status", {})
                 name = self._names[store["id"]] = self._name_at(store["address"])
                 states[name] = store["state_name"]
-                if score := entry.get("status", {}).get("slow_score"):
+                if score := status.get("slow_score"):
                     scores[name] = int(score)
-                if (led := entry.get("status", {}).get("leader_count")) is not None:
+                if (led := status.get("leader_count")) is not None:
                     leaders[name] = int(led)
-                of_networks += (entry.get("status", {}).get("network_slow_score") or {}).values()
-                if entry.get("status", {}).get("is_busy"):
+                of_networks += (status.get("network_slow_score") or {}).values()
+                if status.get("is_busy"):
                     busy.append(name)
-                if status := store.get("status_address"):
-                    self._status_urls[name] = self._access.url(reachable_status_address(store["address"], status))
+                if address := store.get("status_address"):
+                    self._status_urls[name] = self._access.url(reachable_status_address(store["address"], address))
             now = asyncio.get_running_loop().time()
             evicted = ()
             if now >= self._quiet_until or max([0, *scores.values(), *of_networks]) >= SLOW_SCORE:
@@ -175,7 +165,7 @@ class TikvLookout:
         """Ask the scheduler. Before v8.5.5 its page never lists a store, and only its saved state does."""
         has_scheduler = False
         with contextlib.suppress(*_QUERY_ERRORS):
-            page = await self._api.get(f"/scheduler-config/{_EVICTOR}/list")
+            page = await self._api.ask("GET", f"/scheduler-config/{_EVICTOR}/list")
             self._evictor = {name: page[name] for name in _OF_EVICTOR if name in page}
             has_scheduler = True
             if page["evict-stores"] is not None:
@@ -191,7 +181,7 @@ class TikvLookout:
     async def sync_state(self) -> tuple[str, int] | None:
         """Ask PD for the status of its replication mode."""
         with contextlib.suppress(*_QUERY_ERRORS):
-            found = (await self._api.get("/replication_mode/status")).get("dr-auto-sync") or {}
+            found = (await self._api.ask("GET", "/replication_mode/status")).get("dr-auto-sync") or {}
             return printable(found.get("state") or "", 40), int(found.get("state_id", 0))
         return None
 
@@ -227,10 +217,10 @@ class TikvLookout:
     async def timers(self) -> tuple[Timers, dict[str, str]]:
         """Read the configuration of PD and of each store. Where the stores differ, the text has all values."""
         await self.stores()
-        stores = await asyncio.gather(*map(self._configuration_at, self._status_urls.values()))
+        stores = await asyncio.gather(*(read_configuration(self._http, url) for url in self._status_urls.values()))
         pd: Table = {}
         with contextlib.suppress(*_QUERY_ERRORS):
-            pd = dict(await self._api.get("/config"))
+            pd = dict(await self._api.ask("GET", "/config"))
         values = {key: [value_at(settings, key) for settings in stores] for key in _OF_STORES}
         values |= {f"pd.{key}": [pd.get(key)] for key in _OF_PD}
         values[f"pd.{_EVICTOR}.recovery-duration"] = [self._evictor.get("recovery-duration")]
@@ -239,12 +229,6 @@ class TikvLookout:
         }
         timers = failover_timers(stores or [{}], pd, positive_number(pd, "replication.max-replicas", USUAL_REPLICAS))
         return timers, {key: either(found) for key, found in texts.items() if found}
-
-    async def _configuration_at(self, url: str) -> Table:
-        with contextlib.suppress(*_QUERY_ERRORS):
-            answer = await self._http.get(f"{url}/config?full=true", timeout=3 * _CALL_S)
-            return dict(answer.raise_for_status().json())
-        return {}
 
     async def readmit(self) -> None:
         """Replace PD's scheduler for slow stores by a new one with the same settings.
@@ -260,7 +244,7 @@ class TikvLookout:
         finally:  # also after Ctrl-C, because the cluster may outlive the run
             with contextlib.suppress(PdError):
                 await self._api.add_scheduler(_EVICTOR)
-                await self._api.post(f"/scheduler-config/{_EVICTOR}/config", settings)
+                await self._api.ask("POST", f"/scheduler-config/{_EVICTOR}/config", settings)
 
     def _name_of(self, store: int) -> str:
         return self._names.get(store, f"store {store}")

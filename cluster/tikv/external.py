@@ -115,11 +115,8 @@ class ExternalCluster:
             return
         on_step("asking PD for the stores")
         await check_access(self.pd_addresses, self.access)
-        api = PdApi(self.pd_addresses, _PD_TIMEOUT_S, self.access)
-        try:
+        async with PdApi(self.pd_addresses, _PD_TIMEOUT_S, self.access) as api:
             self._facts = await api.facts()
-        finally:
-            await api.close()
         if self.proxy is not None:
             for address in (store["address"] for store in self._facts.get("stores", ())):
                 host, _, port = address.rpartition(":")

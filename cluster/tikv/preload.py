@@ -112,7 +112,7 @@ class Preloader:
         began = time.monotonic()
         cluster, api = self._cluster, self._cluster.api
         try:
-            await api.forbid_merges(PRELOAD_START)
+            await api.label_range("no-merges", PRELOAD_START, b"", {"merge_option": "deny"})
             await self._pause_evictions(_LONGEST_S)  # PD would keep a store that is busy now without leaders
             census = await self._load(on_step, log)
             await self._pause_evictions(0)

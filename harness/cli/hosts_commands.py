@@ -62,13 +62,11 @@ def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any])
 
 async def _ask_pd(url: str, access: Access) -> tuple[int, list[NodeEntry]]:
     await check_access(parse_pd_url(url), access, for_clients=False)
-    api = ScopedPdApi(parse_pd_url(url), access, HostsFile())
     try:
-        return await api.cluster_id(), await api.servers()
+        async with ScopedPdApi(parse_pd_url(url), access, HostsFile()) as api:
+            return await api.cluster_id(), await api.servers()
     except PdError as error:
         raise EnvironmentFailure(f"PD does not answer: {error}") from None
-    finally:
-        await api.close()
 
 
 def _by_ssh(server: NodeEntry, reach: str) -> NodeEntry:

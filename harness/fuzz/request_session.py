@@ -68,15 +68,13 @@ class _StillCluster(WatchedCluster):
 
     async def start(self, on_step: OnStep = ignore_step) -> None:
         await super().start(on_step)
-        api = PdApi(self.cluster.pd_addresses)
         try:
-            for name in _SCHEDULE_LIMITS:
-                await api.change_setting(name, 0)
-            await until_pd(api.moving_regions, lambda moving: not moving, _LAST_MOVES_S)
+            async with PdApi(self.cluster.pd_addresses) as api:
+                for name in _SCHEDULE_LIMITS:
+                    await api.change_setting(name, 0)
+                await until_pd(api.moving_regions, lambda moving: not moving, _LAST_MOVES_S)
         except PdError as error:
             raise EnvironmentFailure(f"cannot stop the schedulers of PD: {error}") from None
-        finally:
-            await api.close()
 
 
 class RequestSession(FuzzSession):

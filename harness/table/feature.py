@@ -81,11 +81,8 @@ class TableReads(Feature):
         yield
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
-        api = PdApi(self.run.cluster.pd_addresses, access=Access.of(self.spec))
-        try:
+        async with PdApi(self.run.cluster.pd_addresses, access=Access.of(self.spec)) as api:
             await load_and_evict(api, self.run.workload.split_keys(), Streams(self.spec.seed)("engine"), clock)
-        finally:
-            await api.close()
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         if case.in_progress:

@@ -132,13 +132,11 @@ class _TestsOnCluster:
     async def _serves(self) -> bool:
         """Return whether client-go has read a key; False without client-go. Raise an EnvironmentFailure if it fails."""
         addresses = self.cluster.pd_addresses
-        api = PdApi(addresses, access=self._access)
         try:
-            await api.stores()
+            async with PdApi(addresses, access=self._access) as api:
+                await api.stores()
         except PdError as error:
             raise EnvironmentFailure(f"cannot ask PD for its stores ({error}): check --cluster") from None
-        finally:
-            await api.close()
         if self._reference is None:
             if not build.is_available():
                 return False

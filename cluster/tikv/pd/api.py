@@ -8,9 +8,9 @@ import contextlib
 import json
 import re
 import ssl
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, Self
 from urllib.parse import quote
 
 import httpx
@@ -30,7 +30,11 @@ _EVICT: Final = "evict-leader-scheduler"
 
 
 class PdError(Exception):
-    """No PD member gave a good answer. The text contains the answer of each."""
+    """No PD member gave a good answer. The text contains the answer of each, and ``statuses`` their HTTP codes."""
+
+    def __init__(self, text: str = "", statuses: Collection[int] = ()) -> None:
+        super().__init__(text)
+        self.statuses = statuses
 
 
 class PdRegion(msgspec.Struct, frozen=True):
@@ -169,6 +173,14 @@ class PdApi:
         """Close all connections."""
         await self._client.aclose()
 
+    async def __aenter__(self) -> Self:
+        """Return this client, which the end of the block closes."""
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Close all connections."""
+        await self.close()
+
     def encode(self, key: bytes) -> bytes:
         """Encode a client's key like the bounds of regions. In a keyspace, call ``regions`` or ``key_prefix`` first."""
         if self._key_prefix is None:
@@ -184,7 +196,7 @@ class PdApi:
 
     async def keyspace(self) -> dict[str, Any]:
         """Return ``id`` and ``state`` of the keyspace."""
-        return await self._ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
+        return await self.ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
 
     async def key_prefix(self) -> bytes:
         """Return what client-go puts before keys: in a keyspace ``x`` or, if raw, ``r``, and its id; else nothing."""
@@ -200,11 +212,11 @@ class PdApi:
         refuse reads. If the keyspace has its own, which only recent PDs report, the higher one counts.
         """
         try:
-            found = [(await self._ask("GET", "/gc/safepoint"))["gc_safe_point"]]
+            found = [(await self.ask("GET", "/gc/safepoint"))["gc_safe_point"]]
             keyspace = await self.keyspace() if self.access.keyspace else {}
             config = keyspace.get("config") or {}
             if config.get("gc_management_type", config.get("safe_point_version")) in _OWN_SAFE_POINT:
-                own = await self._ask("GET", f"/gc/safepoint/{keyspace.get('id', 0)}", version=2)
+                own = await self.ask("GET", f"/gc/safepoint/{keyspace.get('id', 0)}", version=2)
                 found.append(own["safe_point"])
             return max(map(int, found))
         except PdError, LookupError, TypeError, ValueError, AttributeError:
@@ -216,55 +228,52 @@ class PdApi:
         Only the leader itself answers this, and not before it hands out timestamps: the others forward the request.
         """
         try:
-            return (await self._ask("GET", "/leader") or {}).get("name") or None
+            return (await self.ask("GET", "/leader") or {}).get("name") or None
         except PdError:
             return None
 
     async def is_up(self, address: str) -> bool:
         """Return whether this member has completed its start, with or without a leader. Never raises."""
-        alone = {"PD-Allow-follower-handle": "true"}
         try:
-            return (await self._client.get(self.access.url(address, "/pd/api/v1/ping"), headers=alone)).is_success
-        except httpx.HTTPError, ssl.SSLError:
+            return (await self._get_from(address, "/pd/api/v1/ping", {"PD-Allow-follower-handle": "true"})).is_success
+        except PdError:
             return False
 
     async def has_loaded_regions(self, address: str) -> bool:
         """Return whether this member could lead at once. One before version 8.5.2 does not say, and counts as ready."""
-        try:
-            answer = await self._client.get(self.access.url(address, "/pd/api/v2/ready"))
-        except (httpx.HTTPError, ssl.SSLError) as error:
-            raise PdError(f"{address}: {_text(error)}") from None
-        return not answer.is_server_error
+        return not (await self._get_from(address, "/pd/api/v2/ready")).is_server_error
 
     async def stores(self) -> list[StoreInfo]:
         """Return all stores that are not tombstones."""
-        found = await self._ask("GET", "/stores")
-        return [_store(entry, self.location_keys) for entry in found.get("stores") or ()]
+        return [_store(entry, self.location_keys) for entry in await self._list("stores")]
 
     async def last_store_start(self) -> int:
         """Return when the newest store started, in whole seconds since 1970 by its clock; 0 if no store says."""
-        found = (await self._ask("GET", "/stores")).get("stores") or ()
-        return max([0, *(entry["store"].get("start_timestamp", 0) for entry in found)])
+        return max([0, *(entry["store"].get("start_timestamp", 0) for entry in await self._list("stores"))])
 
     async def store(self, store_id: int) -> StoreInfo:
         """Return one store, even if it is a tombstone."""
-        return _store(await self._ask("GET", f"/store/{store_id}"), self.location_keys)
+        return _store(await self.ask("GET", f"/store/{store_id}"), self.location_keys)
 
     async def regions(self) -> list[PdRegion]:
         """Return all regions in the order of their keys, but no preloaded ones, of which there may be thousands."""
         await self.key_prefix()
-        path = "/regions"
         if self.access.has_preload:
-            path = f"/regions/key?end_key={quote(self.encode(self.access.end_key), safe='')}&limit={_MOST_REGIONS}"
-        found = await self._ask("GET", path)
-        return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
+            return await self.regions_between(b"", self.encode(self.access.end_key))
+        return _in_order(await self._list("regions"))
+
+    async def regions_between(self, start: bytes, end: bytes) -> list[PdRegion]:
+        """Return the regions of the encoded keys ``start <= key < end``, in order. PD may have a million others."""
+        from_start = f"key={quote(start, safe='')}&" if start else ""
+        query = f"{from_start}end_key={quote(end, safe='')}&limit={_MOST_REGIONS}"
+        return _in_order((await self.ask("GET", f"/regions/key?{query}")).get("regions") or ())
 
     async def preloaded(self) -> Preloaded:
         """Count the leaders and replicas of the preloaded regions, which ``regions`` leaves out."""
         if not self.access.has_preload:
             return Preloaded()
         await self.key_prefix()
-        found = await self._ask("GET", f"/stats/region?start_key={quote(self.encode(self.access.end_key), safe='')}")
+        found = await self.ask("GET", f"/stats/region?start_key={quote(self.encode(self.access.end_key), safe='')}")
         tables = (found.get(name) or {} for name in ("store_leader_count", "store_peer_count"))
         return Preloaded(*({int(store): number for store, number in sorted(table.items())} for table in tables))
 
@@ -282,12 +291,12 @@ class PdApi:
 
     async def replicas(self) -> int:
         """Return the configured number of replicas of a region."""
-        return int((await self._ask("GET", "/config/replicate"))["max-replicas"])
+        return int((await self.ask("GET", "/config/replicate"))["max-replicas"])
 
     async def full_disks(self) -> list[tuple[int, int]]:
         """Return the free bytes and the size of the disk of each store that is too full to get a replica."""
-        ratio = (await self._ask("GET", "/config/schedule")).get("low-space-ratio", 1)
-        found = [entry.get("status", {}) for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
+        ratio = (await self.ask("GET", "/config/schedule")).get("low-space-ratio", 1)
+        found = [entry.get("status", {}) for entry in await self._list("stores")]
         disks = [
             (parse_size(status.get("available")) or 0, parse_size(status.get("capacity")) or 0) for status in found
         ]
@@ -295,38 +304,36 @@ class PdApi:
 
     async def highest_slow_score(self) -> int:
         """Return the highest slow score of any store: 1 for a healthy one, and 100 if PD should evict it."""
-        found = (await self._ask("GET", "/stores")).get("stores") or ()
-        return max([1, *(entry.get("status", {}).get("slow_score") or 1 for entry in found)])
+        return max([1, *(entry.get("status", {}).get("slow_score") or 1 for entry in await self._list("stores"))])
 
     async def members(self) -> list[MemberInfo]:
         """Return all members of PD."""
-        found = await self._ask("GET", "/members")
-        healthy = {member["name"] for member in await self._ask("GET", "/health") or () if member.get("health")}
+        members = await self._list("members")
+        healthy = {member["name"] for member in await self.ask("GET", "/health") or () if member.get("health")}
         return [
             MemberInfo(member["name"], member.get("binary_version", ""), member["name"] in healthy)
-            for member in found.get("members") or ()
+            for member in members
         ]
 
     async def member_names(self) -> list[str]:
         """Return the names of PD's members. Unlike ``members``, this does not wait for one that is down."""
-        return [member.get("name", "") for member in (await self._ask("GET", "/members")).get("members") or ()]
+        return [member.get("name", "") for member in await self._list("members")]
 
     async def priorities(self) -> dict[str, int]:
         """Return the priority with which each member of PD leads."""
-        members = (await self._ask("GET", "/members")).get("members") or ()
-        return {member.get("name", ""): member.get("leader_priority", 0) for member in members}
+        return {member.get("name", ""): member.get("leader_priority", 0) for member in await self._list("members")}
 
     async def schedule_setting(self, name: str) -> Any:
         """Return a setting in PD's table ``schedule``."""
-        return (await self._ask("GET", "/config/schedule"))[name]
+        return (await self.ask("GET", "/config/schedule"))[name]
 
     async def version(self) -> str:
         """Return PD's version."""
-        return str((await self._ask("GET", "/version")).get("version", ""))
+        return str((await self.ask("GET", "/version")).get("version", ""))
 
     async def cluster_id(self) -> int:
         """Return the id of the cluster."""
-        return int((await self._ask("GET", "/cluster"))["id"])
+        return int((await self.ask("GET", "/cluster"))["id"])
 
     async def facts(self) -> dict[str, Any]:
         """Return ``pd_version``, ``cluster_id``, ``stores`` and ``git_hashes`` for the report. Never raises.
@@ -344,18 +351,14 @@ class PdApi:
     async def build_facts(self) -> dict[str, Any]:
         """Return ``git_hashes``, the commits from which PD and the stores were built; nothing if PD does not say."""
         with contextlib.suppress(PdError, LookupError, TypeError, AttributeError):
-            members = (await self._ask("GET", "/members"))["members"]
-            stores = [entry["store"] for entry in (await self._ask("GET", "/stores"))["stores"]]
+            members = (await self.ask("GET", "/members"))["members"]
+            stores = [entry["store"] for entry in (await self.ask("GET", "/stores"))["stores"]]
             return {"git_hashes": {"pd": _git_hashes(members), "tikv": _git_hashes(stores)}}
         return {}
 
     async def tso_physical_ms(self, address: str) -> float | None:
         """Return the physical part of the last timestamp that this member saved, or None if it allocates none."""
-        try:
-            answer = await self._client.get(self.access.url(address, "/metrics"))
-        except httpx.HTTPError as error:
-            raise PdError(f"{address}: {_text(error)}") from None
-        for line in answer.text.splitlines():
+        for line in (await self._get_from(address, "/metrics")).text.splitlines():
             if line.startswith("pd_cluster_tso{") and 'type="tso"' in line:
                 return float(line.rpartition(" ")[2]) or None
         return None
@@ -364,20 +367,20 @@ class PdApi:
 
     async def resign_leader(self) -> None:
         """Make PD elect another leader."""
-        await self._ask("POST", "/leader/resign")
+        await self.ask("POST", "/leader/resign")
 
     async def transfer_pd_leader(self, member: str) -> None:
         """Make this member PD's leader."""
-        await self._ask("POST", f"/leader/transfer/{member}")
+        await self.ask("POST", f"/leader/transfer/{member}")
 
     async def set_priority(self, member: str, priority: int) -> None:
         """Set the priority with which a member of PD leads."""
-        await self._ask("POST", f"/members/name/{member}", {"leader-priority": priority})
+        await self.ask("POST", f"/members/name/{member}", {"leader-priority": priority})
 
     async def split(self, keys: Sequence[bytes]) -> None:
         """Split regions at these keys."""
         await self.key_prefix()
-        await self._ask("POST", "/regions/split", {"split_keys": [self.encode(key).hex() for key in keys]})
+        await self.ask("POST", "/regions/split", {"split_keys": [self.encode(key).hex() for key in keys]})
 
     async def split_region(self, region: int, key: bytes) -> None:
         """Split one region. Unlike ``split``, this does not wait for the region."""
@@ -406,71 +409,67 @@ class PdApi:
         """Merge a region into its neighbour ``target``."""
         await self._operator({"name": "merge-region", "source_region_id": source, "target_region_id": target})
 
-    async def forbid_merges(self, start: bytes) -> None:
-        """Keep PD from merging the regions from this key on."""
-        await self.label_range("no-merges", start, b"", {"merge_option": "deny"})
-
     async def label_range(self, name: str, start: bytes, end: bytes, labels: Mapping[str, str]) -> None:
         """Add or replace a rule that labels the regions of a range. An empty ``end`` follows all keys."""
         await self.key_prefix()
         keys = [{"start_key": self.encode(start).hex(), "end_key": self.encode(end).hex() if end else ""}]
         pairs = [{"key": key, "value": value} for key, value in labels.items()]
         rule = {"id": f"quorumquake-{name}", "labels": pairs, "rule_type": "key-range", "data": keys}
-        await self._ask("POST", "/config/region-label/rule", rule)
+        await self.ask("POST", "/config/region-label/rule", rule)
 
     async def remove_label(self, name: str) -> None:
         """Remove a rule of ``label_range``. Raises PdError if there is none."""
-        await self._ask("DELETE", f"/config/region-label/rule/quorumquake-{name}")
+        await self.ask("DELETE", f"/config/region-label/rule/quorumquake-{name}")
 
     async def moving_regions(self) -> set[int]:
         """Return the ids of the regions that PD is changing now, by an order or by one of its schedulers."""
-        operators = await self._ask("GET", "/operators")  # PD describes each in a line of text
+        operators = await self.ask("GET", "/operators")  # PD describes each in a line of text
         return {int(region) for region in re.findall(r"\bregion:(\d+)\(", str(operators))}
 
     async def withdraw(self, *regions: int) -> None:
         """Cancel PD's operators for these regions. While a region has an operator, PD gives it no other."""
         for region in regions:
             with contextlib.suppress(PdError):  # the region has no operator any more
-                await self._ask("DELETE", f"/operators/{region}")
+                await self.ask("DELETE", f"/operators/{region}")
 
     async def add_scheduler(self, name: str) -> None:
         """Start a scheduler such as ``shuffle-leader-scheduler``, unless it runs."""
         if name not in await self.schedulers():
-            await self._ask("POST", "/schedulers", {"name": name})
+            await self.ask("POST", "/schedulers", {"name": name})
 
     async def remove_scheduler(self, name: str) -> None:
         """Stop a scheduler, if it runs."""
         if name in await self.schedulers():
-            await self._ask("DELETE", f"/schedulers/{name}")
+            await self.ask("DELETE", f"/schedulers/{name}")
 
     async def pause_scheduler(self, name: str, seconds: int) -> None:
         """Pause a scheduler for this time."""
-        await self._ask("POST", f"/schedulers/{name}", {"delay": seconds})
+        await self.ask("POST", f"/schedulers/{name}", {"delay": seconds})
 
     async def change_setting(self, name: str, value: Any) -> None:
         """Change a setting of PD while it runs."""
-        await self._ask("POST", "/config", {name: value})
+        await self.ask("POST", "/config", {name: value})
 
     async def remove_member(self, name: str) -> None:
         """Remove a member from PD."""
-        await self._ask("DELETE", f"/members/name/{name}")
+        await self.ask("DELETE", f"/members/name/{name}")
 
     async def stop_moving_replicas(self) -> None:
         """Keep PD from moving, adding and removing replicas, and from merging regions."""
         kinds = ("region", "replica", "merge", "hot-region")
-        await self._ask("POST", "/config", {f"{kind}-schedule-limit": 0 for kind in kinds})
+        await self.ask("POST", "/config", {f"{kind}-schedule-limit": 0 for kind in kinds})
 
     async def lift_store_limits(self) -> None:
         """Let each store gain and lose replicas as fast as it can, instead of 15 a minute."""
-        await self._ask("POST", "/stores/limit", {"rate": 100_000})
+        await self.ask("POST", "/stores/limit", {"rate": 100_000})
 
     async def evict_leaders(self, store_id: int) -> None:
         """Keep moving leaders away from a store."""
-        await self._ask("POST", "/schedulers", {"name": _EVICT, "store_id": store_id})
+        await self.ask("POST", "/schedulers", {"name": _EVICT, "store_id": store_id})
 
     async def stop_evicting(self, store_id: int) -> None:
         """Undo ``evict_leaders``, so that the store may lead again."""
-        await self._ask("DELETE", f"/schedulers/{_EVICT}-{store_id}")
+        await self.ask("DELETE", f"/schedulers/{_EVICT}-{store_id}")
 
     async def evicted_stores(self) -> list[int]:
         """Return the stores of ``evict_leaders``."""
@@ -478,35 +477,46 @@ class PdApi:
             raise PdError("PD's leader has not started its schedulers yet")
         if _EVICT not in schedulers:
             return []
-        return [int(store) for store in (await self._ask("GET", f"/scheduler-config/{_EVICT}/list"))["store-id-ranges"]]
+        return [int(store) for store in (await self.ask("GET", f"/scheduler-config/{_EVICT}/list"))["store-id-ranges"]]
 
     async def schedulers(self) -> list[str]:
         """Return the running schedulers."""
-        return [str(name) for name in await self._ask("GET", "/schedulers") or ()]
+        return [str(name) for name in await self.ask("GET", "/schedulers") or ()]
 
     async def remove_store(self, store_id: int) -> None:
         """Move all replicas away from a store. It then becomes a tombstone."""
-        await self._ask("DELETE", f"/store/{store_id}")
+        await self.ask("DELETE", f"/store/{store_id}")
 
     async def set_zone(self, store_id: int, zone: str) -> None:
         """Set the label ``zone`` of a store, which survives its restarts."""
-        await self._ask("POST", f"/store/{store_id}/label", {"zone": zone})
+        await self.ask("POST", f"/store/{store_id}/label", {"zone": zone})
 
     async def change_rules(self, changes: Sequence[Mapping[str, Any]]) -> None:
         """Add and delete placement rules, all at once; ``action`` is ``add`` or ``del``."""
-        await self._ask("POST", "/config/rules/batch", list(changes))
+        await self.ask("POST", "/config/rules/batch", list(changes))
 
     async def replace_rules(self, rules: Sequence[Mapping[str, Any]]) -> None:
         """Replace all placement rules by these, which must be in the group ``pd``."""
-        await self._ask("POST", "/config/placement-rule", [{"group_id": "pd", "rules": list(rules)}])
+        await self.ask("POST", "/config/placement-rule", [{"group_id": "pd", "rules": list(rules)}])
 
     async def _operator(self, order: dict[str, Any]) -> None:
-        await self._ask("POST", "/operators", order)
+        await self.ask("POST", "/operators", order)
 
-    async def _ask(
+    async def _list(self, name: Literal["stores", "members", "regions"]) -> Sequence[dict[str, Any]]:
+        return (await self.ask("GET", f"/{name}")).get(name) or ()
+
+    async def _get_from(self, address: str, path: str, headers: Mapping[str, str] | None = None) -> httpx.Response:
+        try:
+            return await self._client.get(self.access.url(address, path), headers=headers)
+        except (httpx.HTTPError, ssl.SSLError) as error:
+            raise PdError(f"{address}: {_text(error)}") from None
+
+    async def ask(
         self, method: Literal["GET", "POST", "DELETE"], path: str, content: Any = None, version: int = 1
     ) -> Any:
+        """Send a request to one member after another, and return the JSON of the first good answer."""
         failures = []
+        statuses = set[int]()
         for address in list(self._addresses):
             url = self.access.url(address, f"/pd/api/v{version}{path}")
             try:
@@ -518,9 +528,10 @@ class PdApi:
                 self._addresses.sort(key=lambda other: other != address)  # ask this member first next time
                 return _json(answer.text)
             failures.append(f"{address}: {answer.status_code} {answer.text.strip()[:200]}")
+            statuses.add(answer.status_code)
             if _REFUSED_ORDER.search(answer.text):  # the other members would only ask the same leader again
                 break
-        raise PdError("; ".join(failures))
+        raise PdError("; ".join(failures), statuses)
 
 
 def _git_hashes(servers: Sequence[Mapping[str, Any]]) -> list[str]:
@@ -557,7 +568,11 @@ def _store(entry: dict[str, Any], location_keys: Sequence[str]) -> StoreInfo:
     )
 
 
-def region_from(entry: dict[str, Any]) -> PdRegion:
+def _in_order(entries: Iterable[dict[str, Any]]) -> list[PdRegion]:
+    return sorted(map(_region, entries), key=lambda region: region.start)
+
+
+def _region(entry: dict[str, Any]) -> PdRegion:
     """Convert a region in an answer of PD."""
     leader = (entry.get("leader") or {}).get("store_id", 0)
     epoch = entry.get("epoch") or {}

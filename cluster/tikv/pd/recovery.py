@@ -44,28 +44,28 @@ class RecoveryApi(PdApi):
 
     async def end_auto_sync(self) -> None:
         """Let a majority of the voters commit, wherever they are."""
-        await self._ask("POST", "/config/replication-mode", {"replication-mode": "majority"})
+        await self.ask("POST", "/config/replication-mode", {"replication-mode": "majority"})
 
     async def min_resolved_ts(self) -> int:
         """Return what PD takes for the lowest resolved timestamp. It ignores the stores that lead no region."""
-        return int((await self._ask("GET", "/min-resolved-ts")).get("min_resolved_ts", 0))
+        return int((await self.ask("GET", "/min-resolved-ts")).get("min_resolved_ts", 0))
 
     async def raise_timestamps(self, ts: int) -> None:
         """Make PD's timestamps exceed ``ts``, as BR does before a restore."""
         try:
-            await self._ask("POST", "/admin/reset-ts", {"tso": str(ts)})
+            await self.ask("POST", "/admin/reset-ts", {"tso": str(ts)})
         except PdError as error:
-            if ": 403 " not in str(error):  # 403: the timestamps are higher already
+            if httpx.codes.FORBIDDEN not in error.statuses:  # it means that the timestamps are higher already
                 raise
 
     async def remove_failed_stores(self, ids: Sequence[int]) -> None:
         """Begin an unsafe recovery. Without ``ids``, each store that PD does not know counts as failed."""
         which = {"stores": list(ids)} if ids else {"auto-detect": True}
-        await self._ask("POST", _UNSAFE, {**which, "timeout": RECOVERY_TIMEOUT_S})
+        await self.ask("POST", _UNSAFE, {**which, "timeout": RECOVERY_TIMEOUT_S})
 
     async def unsafe_recovery(self) -> UnsafeRecovery:
         """Return the progress of the unsafe recovery."""
-        return read_stages(await self._ask("GET", f"{_UNSAFE}/show") or [{}])
+        return read_stages(await self.ask("GET", f"{_UNSAFE}/show") or [{}])
 
     async def repair_old_member(self) -> None:
         """Do what ``pd-recover --from-old-member`` does: skip many ids, and forget all stores."""

@@ -2,16 +2,15 @@
 
 from collections.abc import Sequence
 from typing import Any, Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, region_from, until_pd
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, until_pd
 from quorumquake.cluster.tikv.pd.readiness import split_at, spread_leaders
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
 SETTLE_S: Final = 20.0  # for PD's view to follow the end of an earlier run
-_MOST_REGIONS: Final = 10_000
 
 
 class ScopedPdApi(PdApi):
@@ -35,7 +34,7 @@ class ScopedPdApi(PdApi):
     async def leader(self) -> str | None:
         """Return the name of PD's leader in the hosts file, or else its address; None if PD reports no leader."""
         try:
-            urls = (await self._ask("GET", "/leader") or {}).get("client_urls")
+            urls = (await self.ask("GET", "/leader") or {}).get("client_urls")
         except PdError:
             return None
         return self.name_at(urlsplit(urls[0]).netloc) if urls else None
@@ -59,9 +58,7 @@ class ScopedPdApi(PdApi):
             return []
         await self.key_prefix()
         start, end = map(self.encode, self.keys)
-        query = f"key={quote(start, safe='')}&end_key={quote(end + bytes(1), safe='')}&limit={_MOST_REGIONS}"
-        found = (await self._ask("GET", f"/regions/key?{query}")).get("regions") or ()
-        return sorted(map(region_from, found), key=lambda region: region.start)
+        return await self.regions_between(start, end + b"\0")
 
     async def separate(self, split_keys: Sequence[bytes]) -> list[bytes]:
         """Split at both ends of the run's keys, then its own regions, and spread their leaders; return all borders.
@@ -77,8 +74,8 @@ class ScopedPdApi(PdApi):
 
     async def servers(self) -> list[NodeEntry]:
         """Return a hosts-file entry for each PD member and TiKV store, with its advertised address but no login."""
-        members = (await self._ask("GET", "/members")).get("members") or ()
-        stores = [entry["store"] for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
+        members = await self._list("members")
+        stores = [entry["store"] for entry in await self._list("stores")]
         found = [
             _server("pd", [urlsplit(member[key][0]).netloc for key in ("client_urls", "peer_urls")])
             for member in members
@@ -131,7 +128,7 @@ class ScopedPdApi(PdApi):
         ]
         problems += [f"the store {info.address} is {info.state}" for info in await self.stores() if info.state != "Up"]
         for check, words in (("miss-peer", "too few replicas"), ("down-peer", "a replica that is down")):
-            if not problems and (count := (await self._ask("GET", f"/regions/check/{check}")).get("count")):
+            if not problems and (count := (await self.ask("GET", f"/regions/check/{check}")).get("count")):
                 problems.append(f"{count} of its regions {'has' if count == 1 else 'have'} {words}")
         return next(iter(problems), "")
 

@@ -43,11 +43,8 @@ def cluster_facts(typed: Mapping[str, Any]) -> dict[str, Any]:
     """Return the versions and commits that PD reports for the cluster of the options, as a run records them."""
 
     async def ask() -> dict[str, Any]:
-        api = ScopedPdApi(parse_pd_url(typed["cluster"]), _access_of(typed), HostsFile())
-        try:
+        async with ScopedPdApi(parse_pd_url(typed["cluster"]), _access_of(typed), HostsFile()) as api:
             return await api.facts()
-        finally:
-            await api.close()
 
     return asyncio.run(ask())
 

@@ -17,7 +17,7 @@ def test_the_drill_waits_until_pd_has_given_a_recovery_up(monkeypatch):
         requests.append(content)
 
     requests = []
-    monkeypatch.setattr(RecoveryApi, "_ask", ask)
+    monkeypatch.setattr(RecoveryApi, "ask", ask)
     asyncio.run(RecoveryApi(["pd1:1"]).remove_failed_stores([1, 2]))
     last_stage_s = 120  # PD tries to end the forced leaders before it reports the failure
     assert requests[0].get("timeout", 600) + last_stage_s < forced._UNSAFE_S
