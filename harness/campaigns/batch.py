@@ -7,6 +7,7 @@ from concurrent.futures import Executor
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Counted, Source, carry_out
+from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
 from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
 from quorumquake.harness.config.options import RunSpec
@@ -67,6 +68,7 @@ def run_trials(
     *,
     attempts: int = 1,
     adapt: Callable[[Trial], Trial] = lambda trial: trial,
+    has_stopped: Callable[[], bool] = lambda: False,
 ) -> dict[str, RunOutcome]:
     """Carry out trials, and return their outcomes in the same order.
 
@@ -79,6 +81,7 @@ def run_trials(
         slots: the slots of ``--jobs``, if any. Each slot runs one trial at a time.
         attempts: how often a trial may run if its environment fails.
         adapt: changes a trial just before it begins.
+        has_stopped: returns whether no further trial may begin. The remaining trials then get no outcome.
     """
     outcomes: dict[str, RunOutcome] = {}
 
@@ -87,11 +90,12 @@ def run_trials(
         on_end(name, outcome)
 
     source = _NamedTrials(trials, lambda name: adapt(trials[name]), record, attempts)
-    carry_out(source, workers_of(executor, slots, MANY if are_simulated(trials.values()) else 1))
+    workers = workers_of(executor, slots, MANY if are_simulated(trials.values()) else 1)
+    carry_out(source, workers, must_stop=lambda: is_stopping() or has_stopped())
     for name in trials:
-        if name not in outcomes:
+        if name not in outcomes and not has_stopped():
             record(name, INTERRUPTED_OUTCOME)
-    return {name: outcomes[name] for name in trials}
+    return {name: outcomes[name] for name in trials if name in outcomes}
 
 
 def are_simulated(trials: Iterable[Trial]) -> bool:

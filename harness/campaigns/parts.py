@@ -20,12 +20,16 @@ class Part:
         repetitions: the runs of each seed. The suite takes one repetition of each part in turn, within its budget.
         needs_all_repetitions: whether the user asked for each one. The suite is then unknown if its budget drops one.
         why_alone: why its trials need the whole machine, even with ``--jobs``; empty if they do not.
+        shows_progress: whether each trial shows its own progress, so that the suite must show none.
+        has_stopped: ``judge`` sets it if no further trial may begin.
     """
 
     trials: Mapping[str, Trial] = frozendict()
     repetitions: Sequence[Mapping[str, RunSpec]] = ()
     needs_all_repetitions = True
     why_alone = ""
+    shows_progress = False
+    has_stopped = False
 
     def announce(self) -> None:
         """Say what the trials will test."""

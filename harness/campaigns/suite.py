@@ -68,6 +68,10 @@ class Suite:
         for part in self.parts:
             part.open()
 
+    def show_plan(self, output_format: str) -> ExitCode:
+        """Print what a dry run shows, and return its exit code."""
+        return _show_schedules(self.parts, output_format)
+
     def publish(self, result: SuiteResult, outputs: Outputs) -> ExitCode:
         """Print the result, write its files, and return the exit code."""
         return outputs.publish(suite_document(result), result.entries())
@@ -99,7 +103,7 @@ def run_suite(
         slots = _slots(suite.parts, typed.get("jobs"))
         _announce(suite, has_jobs=typed.get("jobs") is not None)
         if dry_run:
-            return _show_schedules(suite.parts, outputs.screen.format)
+            return suite.show_plan(outputs.screen.format)
     suite.open()
     runner = SuiteRunner(suite.parts, slots, suite.attempts, keeps_data_once=suite.keeps_data_once)
     outcomes = runner.run(suite.budget, details=outputs.screen.details)

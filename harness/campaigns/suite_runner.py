@@ -36,8 +36,9 @@ class SuiteRunner:
 
     def run(self, budget: Budget, *, details: bool) -> dict[str, RunOutcome]:
         """Return the outcomes of the trials that began, and the conclusions. ``details`` prints a line for each."""
+        is_shown = not any(part.shows_progress for part in self._parts)
         with (
-            LiveRuns(len(self._trials), details=details) as live,
+            LiveRuns(len(self._trials), details=details, is_shown=is_shown) as live,
             processes(simulated=are_simulated(self._trials.values()), jobs=len(self._slots) or 1) as executor,
         ):
             self._run_within(budget, executor, live)
@@ -85,11 +86,19 @@ class SuiteRunner:
         shared = {name: self._trials[name] for name in names if self._takes_slot(name)}
         alone = {name: self._trials[name] for name in names if name not in shared}
         for trials, slots in ((shared, self._slots), (alone, ())):
-            run_trials(trials, executor, record, slots, attempts=self._attempts, adapt=self._without_further_data)
+            run_trials(
+                trials,
+                executor,
+                record,
+                slots,
+                attempts=self._attempts,
+                adapt=self._without_further_data,
+                has_stopped=lambda: any(part.has_stopped for part in self._parts),
+            )
 
     def _without_further_data(self, trial: Trial) -> Trial:
         if self._keeps_data_once and self._has_data and isinstance(trial, RunTrial):
-            return RunTrial(dataclasses.replace(trial.spec, no_keep_data=True))
+            return dataclasses.replace(trial, spec=dataclasses.replace(trial.spec, no_keep_data=True))
         return trial
 
     def _is_interrupted(self) -> bool:

@@ -26,7 +26,7 @@ from quorumquake.harness.config.option_types import (
     OptionType,
 )
 from quorumquake.harness.config.options import CERTIFICATES, RUN, SERVERS
-from quorumquake.harness.config.output_kinds import SCENARIO, OutputKind
+from quorumquake.harness.config.output_kinds import JUNIT, MARKDOWN, SCENARIO, OutputKind
 from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.config.small_limits import SMALL_LIMITS
@@ -238,3 +238,7 @@ def with_run_images(typed: dict[str, Any], config: Path | None, *, dry_run: bool
 
 
 CONFIG = path_option("--config", "TOML file with options. [default: quorumquake.toml]")
+JUNIT_OPTION = output_file_option("--junit", JUNIT, "Write the outcomes as JUnit XML.", Group.OUTPUT)
+MARKDOWN_OPTION = output_file_option(
+    "--markdown", MARKDOWN, "Write the summary as Markdown, such as for a comment on a pull request.", Group.OUTPUT
+)

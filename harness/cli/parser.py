@@ -10,6 +10,8 @@ import click
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import (
     CONFIG,
+    JUNIT_OPTION,
+    MARKDOWN_OPTION,
     Command,
     dry_run_option,
     has_binary,
@@ -25,7 +27,7 @@ from quorumquake.harness.cli.click_options import (
     with_run_images,
 )
 from quorumquake.harness.cli.cluster_parser import cluster
-from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
+from quorumquake.harness.cli.help_layout import GroupedCommand, MainCommand
 from quorumquake.harness.cli.setup_parser import build_client, doctor, hosts, keys, new
 from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
@@ -34,7 +36,6 @@ from quorumquake.harness.config.command_options import (
     CHECK,
     DETAILED_OUTPUT,
     DRAWN_IN_SIMULATION,
-    DRILL,
     EXPLORE,
     FIXED_IN_SIMULATION,
     FUZZ,
@@ -43,7 +44,6 @@ from quorumquake.harness.config.command_options import (
     HISTORY,
     ISOLATION,
     JOBS,
-    OF_DRILLS_RUNS,
     OF_RULES,
     OF_TABLES,
     ONLY_FOR_REAL_RUNS,
@@ -72,12 +72,11 @@ from quorumquake.harness.config.options import (
     SERVERS,
     TRACES,
 )
-from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, JUNIT, MARKDOWN, SCENARIO, SOAK_TALLY
+from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, SCENARIO, SOAK_TALLY
 from quorumquake.harness.core.errors import ExitCode, UsageError
 lazy from quorumquake.harness.cli import bug_report as bug_report_command
 lazy from quorumquake.harness.cli import commands, file_commands, history_commands, list_command, report_command
 lazy from quorumquake.harness.compare import command as compare_command
-lazy from quorumquake.harness.drill import command as drill_command
 lazy from quorumquake.harness.explore import search
 lazy from quorumquake.harness.explore.rounds import command as rounds_command
 lazy from quorumquake.harness.explore.simulated import command as simulated_command
@@ -109,14 +108,10 @@ _REAL_CLUSTER: Final = frozendict({
     )
 })
 _REPEATS: Final = whole_number(1, 10_000)
-_JUNIT = output_file_option("--junit", JUNIT, "Write the outcomes as JUnit XML.", Group.OUTPUT)
-_MARKDOWN = output_file_option(
-    "--markdown", MARKDOWN, "Write the summary as Markdown, such as for a comment on a pull request.", Group.OUTPUT
-)
 
 
 def _suite_options(command: Command) -> Command:
-    return dry_run_option("Print the runs with their faults, and stop.")(_JUNIT(_MARKDOWN(command)))
+    return dry_run_option("Print the runs with their faults, and stop.")(JUNIT_OPTION(MARKDOWN_OPTION(command)))
 
 
 def _show_version(context: click.Context, parameter: click.Parameter, value: bool) -> None:
@@ -162,8 +157,8 @@ def cli() -> None:
     callback=lambda _context, _parameter, value: None if value is None else _REPEATS.read(value, "--repeat"),
     help="Run N times, and count the anomalies. The simulated network has different delays each time.",
 )
-@_JUNIT
-@_MARKDOWN
+@JUNIT_OPTION
+@MARKDOWN_OPTION
 @path_option("--scenario", "Run this scenario file instead of a WORKLOAD.")
 @output_file_option(
     "--save-scenario", SCENARIO, "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT
@@ -197,7 +192,7 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     EXPLORE,
     WATCH,
 )
-@_JUNIT
+@JUNIT_OPTION
 @watchable()
 def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Search for faults and timings that break a promise.
@@ -250,7 +245,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     usual_cluster=NEW_IN_DOCKER,
     ignored_clusters=[SIMULATED],
 )
-@_JUNIT
+@JUNIT_OPTION
 def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Search for short programs that break a real TiKV.
 
@@ -315,44 +310,6 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
     FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
     return gate_command.run_gate(file, typed, junit, **given)
-
-
-@cli.command(cls=GroupedCommand)
-@takes_with_file(DRILL, OF_DRILLS_RUNS, BINARIES, WATCH)
-@click.option(
-    "--limit",
-    cls=GroupedOption,
-    heading=Group.CHECKS,
-    metavar="LIMIT",
-    multiple=True,
-    help="Bound for a column, for all failures or for one: 'lost <= 0', 'pd-dies: down < 15s'. May be repeated.",
-)
-@click.option(
-    "--scenario",
-    cls=GroupedOption,
-    heading=Group.FAULTS,
-    metavar="FILE",
-    type=click.Path(path_type=Path),
-    multiple=True,
-    help="Measure this scenario as a row that is named after the file. May be repeated.",
-)
-@dry_run_option("Print the failures and stop.")
-@_JUNIT
-@_MARKDOWN
-@watchable()
-def drill(
-    typed: dict[str, Any], limit: tuple[str, ...], scenario: tuple[Path, ...], junit: Path | None, **given: Any
-) -> ExitCode:
-    """Measure what each failure costs in money and seconds.
-
-    Stores and PD fail in turn under payments at a fixed rate. A table shows each loss and each outage.
-
-    By default the cluster is simulated, so its seconds are those of a model. The exit code is 1 for an anomaly or a
-    broken limit, and 3 if a row or a limit is unknown, or a named row did not run. With --versus, it is also 1 if
-    side B is worse, and 3 if a figure needs more repeats.
-    """
-    options = with_images(typed, dry_run=given["dry_run"]) | ({"scenario": scenario} if scenario else {})
-    return drill_command.drill(options, limit, junit, **given)
 
 
 @cli.command("past-bugs")

@@ -53,10 +53,13 @@ def comparison_of(a: DrillResult, b: DrillResult, paths: tuple[str, str]) -> Dri
     tests = max(1, sum(pair.tests for pair in pairs))
     rows = [pair.compared(tests) for pair in pairs]
     new = [name for name in _anomalies(b) if name not in _anomalies(a)]
-    code, headline = _verdict(rows, new, list(_gaps(a, b, pairs, rows)), b)
+    code, clauses = _verdict(rows, new, list(_gaps(a, b, pairs, rows)), b)
+    clauses += [f"judged only {listed([*dict.fromkeys([*judged, 'lost'])])}"] if judged else []
+    is_undecided = code == ExitCode.UNKNOWN and not _where(rows, "better")
     return DrillComparison(
         code=code,
-        headline=headline + (f"; judged only {listed([*dict.fromkeys([*judged, 'lost'])])}" if judged else ""),
+        headline=("Unknown: " if is_undecided else "") + "; ".join(clauses),
+        clauses=clauses,
         a=_side(paths[0], a),
         b=_side(paths[1], b),
         settings=[
@@ -109,8 +112,8 @@ def _gaps(a: DrillResult, b: DrillResult, pairs: Sequence[RowPair], rows: Sequen
 
 def _verdict(
     rows: Sequence[ComparedFailure], new: Sequence[str], gaps: Sequence[str], b: DrillResult
-) -> tuple[ExitCode, str]:
-    """Return the exit code and the headline. ``new`` has the anomalies that only B has."""
+) -> tuple[ExitCode, list[str]]:
+    """Return the exit code and the clauses of the headline. ``new`` has the anomalies that only B has."""
     figures = [figure for row in rows for figure in row.columns.values() if figure.judgement != "not-judged"]
     losses = [f"B had {loss}"] if (loss := loss_phrase(b.repeats)) else []
     phrases = [*losses, f"B has {listed(new)}, and A has not"] if new else []
@@ -125,7 +128,7 @@ def _verdict(
     if code == ExitCode.VALID and (skipped := [row.failure for row in rows if not row.columns]):
         phrases.append(f"neither drill could have {_some(skipped)}")
     phrases += [] if new else losses
-    return code, ("Unknown: " if code == ExitCode.UNKNOWN and not better else "") + "; ".join(phrases)
+    return code, phrases
 
 
 def _some(names: Sequence[str]) -> str:

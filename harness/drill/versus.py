@@ -123,10 +123,12 @@ def _conclude_sides(a: DrillResult, b: DrillResult) -> DrillComparison:
     comparison = comparison_of(a, b, (a.folder, b.folder))
     phrases = [f"Side {name}: {side.headline}" for name, side in (("A", a), ("B", b)) if side.code not in _NO_FAILURE]
     phrases += ["The drill was interrupted"] if ExitCode.INTERRUPTED in (a.code, b.code) else []
+    clauses = [*phrases, *comparison.clauses]
     comparison = replace(
         comparison,
         code=worst_code([comparison.code, a.code, b.code]),
-        headline="; ".join([*phrases, comparison.headline.removeprefix("Unknown: " if phrases else "")]),
+        headline="; ".join(clauses) if phrases else comparison.headline,
+        clauses=clauses,
         page=str(Path(b.folder, COMPARISON_PAGE)),
     )
 

@@ -25,11 +25,12 @@ _STYLES: Final = frozendict(
 class LiveRuns(LiveDisplay):
     """Shows how many runs have ended, by verdict, and how much time has passed.
 
-    Without a terminal, it prints these numbers every 30 s. ``details`` adds a line for each run.
+    Without a terminal, it prints these numbers every 30 s. ``details`` adds a line for each run. Unless
+    ``is_shown``, only the live page gets them.
     """
 
-    def __init__(self, runs: int, *, details: bool = False) -> None:
-        super().__init__()
+    def __init__(self, runs: int, *, details: bool = False, is_shown: bool = True) -> None:
+        super().__init__(is_shown=is_shown)
         self._details = details
         self._begun = machine_clock.monotonic()
         self._pace = Pace()

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, cast
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import upper_first
@@ -51,7 +51,7 @@ class SidesConclusion(Conclusion, kw_only=True):
 
     def clause(self) -> str:
         """Return the first clause of the comparison's headline."""
-        return self.headline.removeprefix("Unknown: ").partition("; ")[0]
+        return next(iter(self.comparison.clauses), "")
 
     def blocks(self, name: str) -> Sequence[Block]:
         """Return a section with each figure of both sides."""
@@ -62,11 +62,12 @@ class SidesConclusion(Conclusion, kw_only=True):
         return comparison_cases(name, self.comparison)
 
 
-def command_document(entries: Mapping[str, DrillConclusion | SidesConclusion], runs: SuiteResult) -> Document:
-    """Return the document of ``quorumquake drill``: that of the last entry, with the sides and the runs.
+def command_result(suite: SuiteResult) -> tuple[Document, DrillResult | DrillComparison]:
+    """Return the document and the JSON of ``quorumquake drill``: those of the last conclusion.
 
-    The screen shows a side only if it has limits or is not valid.
+    The document also has the sides and the runs. The screen shows a side only if it has limits or is not valid.
     """
+    entries = cast("Mapping[str, DrillConclusion | SidesConclusion]", suite.conclusions)
     *sides, (_, last) = entries.items()
     document = last.document()
     blocks = list(document.blocks)
@@ -74,8 +75,10 @@ def command_document(entries: Mapping[str, DrillConclusion | SidesConclusion], r
         has_limits = isinstance(side, DrillConclusion) and side.drill.limits
         is_notable = has_limits or side.code not in (ExitCode.VALID, ExitCode.INTERRUPTED)
         blocks.append(_section(name, side.document(), Level.SCREEN if is_notable else Level.SUMMARY))
+    runs = SuiteResult(suite.runs, suite.tested)
     blocks.append(Section(upper_first(runs.headline), suite_document(runs).blocks, level=Level.SUMMARY))
-    return replace(document, blocks=blocks, cases=cases_of({**runs.outcomes, **entries}))
+    json = last.drill if isinstance(last, DrillConclusion) else last.comparison
+    return replace(document, blocks=blocks, cases=cases_of(suite.outcomes)), json
 
 
 def _section(name: str, document: Document, level: Level = Level.SCREEN) -> Section:

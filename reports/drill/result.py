@@ -208,6 +208,7 @@ class DrillComparison(msgspec.Struct, frozen=True):
         method: sentences that state the test.
         notes: sentences that must stand beside the table, such as that the loads differ.
         page: where ``drill --versus`` has written its page; empty for ``compare``.
+        clauses: the parts of the headline, the most important first.
     """
 
     code: ExitCode
@@ -219,3 +220,4 @@ class DrillComparison(msgspec.Struct, frozen=True):
     method: list[str]
     notes: list[str] = []
     page: str = ""
+    clauses: list[str] = []

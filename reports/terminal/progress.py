@@ -171,10 +171,12 @@ class LiveLine(Watcher):
 
 
 class LiveDisplay(ABC):
-    """Shows the table while the block runs. Without a terminal it prints lines."""
+    """Shows the table while the block runs. Without a terminal it prints lines. Unless ``is_shown``, it is silent."""
 
-    def __init__(self) -> None:
-        self._console = Console(stderr=True, highlight=False)
+    def __init__(self, *, is_shown: bool = True) -> None:
+        self._console = Console(
+            stderr=True, highlight=False, quiet=not is_shown, force_terminal=None if is_shown else False
+        )
         self._live = Live(console=self._console, auto_refresh=False, transient=True)
 
     def __enter__(self) -> Self:

@@ -66,5 +66,6 @@ DECLARATION: Final = Declaration(
     options=RowOptions,
     features=("harness.drill.feature:Drill",),
     sections=("reports.drill.section:drill_sections",),
+    commands=("harness.cli.drill_parser:drill",),
     rounds=("harness.drill.disaster.rounds:Disasters",),
 )

@@ -1,8 +1,12 @@
 """Made-up drills."""
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from quorumquake.harness.campaigns import suite_runner
+from quorumquake.harness.campaigns.parts import Budget
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.drill import command
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.result import planned_result, with_repeats
 from quorumquake.harness.records.drill.table import Down, Row, Second, Seconds, Service, Table, Transfers
@@ -42,3 +46,15 @@ def drill(*repeats, limits=(), only="all", **options):
     spec = make_spec("payments", drill=only, seed=1, **options)
     planned = planned_result([spec], Path("report.html"), {}, 0)
     return with_repeats(planned, repeats, [DrillLimit.read(text) for text in limits])
+
+
+def run_sides(sides, outcome_of, monkeypatch):
+    """Carry out real drills whose runs only return ``outcome_of(spec)``. Return the specs, and all outcomes."""
+    begun = []
+    monkeypatch.setattr(suite_runner, "processes", lambda **_: ThreadPoolExecutor(1))
+    monkeypatch.setattr(
+        command._WatchedTrial, "carry_out", lambda trial: begun.append(trial.spec) or outcome_of(trial.spec)
+    )
+    part = command.Sides(sides)
+    part.open()
+    return begun, suite_runner.SuiteRunner([part], (), 1, keeps_data_once=True).run(Budget(), details=True)

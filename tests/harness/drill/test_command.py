@@ -3,7 +3,6 @@
 import json
 import shutil
 import xml.etree.ElementTree as ET
-from contextlib import nullcontext
 
 import pytest
 
@@ -14,10 +13,11 @@ from quorumquake.harness.drill import command
 from quorumquake.harness.drill.in_gate import Drills
 from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.gate.command import _drills, read_gate, run_gate
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import Service, Table
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.campaigns.trial import RunOutcome
-from tests.harness.drill.cases import repeat, row
+from tests.harness.drill.cases import repeat, row, run_sides
 from tests.support.forked import quorumquake
 
 SHORT = ("--only", "store-dies", "--failure-time", "3s", "--payments", "3")
@@ -205,19 +205,19 @@ def test_a_dry_run_promises_no_time_for_a_preload(capsys):
 
 
 def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
-    def run_trials(trials, *_):
-        begun.extend(trials)
-        return dict.fromkeys(trials, RunOutcome(ExitCode.UNKNOWN, str(tmp_path), "", ""))
-
-    begun = []
     dead = Table(20, [], Service(600, 598, 0, None, None), is_overloaded=True)
-    monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
-    monkeypatch.setattr(command, "run_trials", run_trials)
     monkeypatch.setattr(command, "table_of", lambda _: dead)
     planned = PlannedDrill({"cluster": "docker", "client": "client-go", "repeat": 3, "out": str(tmp_path)}, [])
-    planned.open_folder()
-    command._run_in_turn([planned])
-    assert len(begun) == 1
+    begun, outcomes = run_sides([planned], lambda _: RunOutcome(ExitCode.UNKNOWN, str(tmp_path), "", ""), monkeypatch)
+    assert (len(begun), len(outcomes), outcomes["drill"].code) == (1, 2, ExitCode.UNKNOWN)
+
+
+def test_real_runs_show_their_own_progress_and_only_the_first_keeps_its_data(tmp_path, monkeypatch, capsys):
+    RunFolder(tmp_path).data.mkdir()
+    planned = PlannedDrill({"cluster": "docker", "client": "client-go", "repeat": 3, "out": str(tmp_path)}, [])
+    begun, _ = run_sides([planned], lambda _: RunOutcome(ExitCode.ANOMALY, str(tmp_path), "", ""), monkeypatch)
+    assert [spec.no_keep_data for spec in begun] == [False, True, True]
+    assert [line[:13] for line in capsys.readouterr().err.splitlines()] == ["repeat 1 of 3", "repeat 2 of 3"]
 
 
 @pytest.mark.long

@@ -2,22 +2,20 @@
 
 import json
 import xml.etree.ElementTree as ET
-from contextlib import nullcontext
 
 import pytest
 
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.drill import command
-from quorumquake.harness.drill.command import _alternating
+from quorumquake.harness.drill.command import Sides
 from quorumquake.harness.drill.in_gate import Drills
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.drill.versus import conclude_drills, plan_sides
 from quorumquake.harness.gate.command import _drills, read_gate
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.campaigns.trial import RunOutcome
-from tests.harness.drill.cases import repeat, row
+from tests.harness.drill.cases import repeat, row, run_sides
 from tests.support.forked import quorumquake
 from tests.support.suites import document_of, runs_junit
 
@@ -48,7 +46,7 @@ def test_a_mistake_in_either_side_is_refused_before_any_folder_is_made(tmp_path,
 
 
 def test_the_sides_alternate_with_seeds_of_their_own_and_b_adds_to_the_settings_of_a():
-    runs = _alternating(sides(set=(f"{TICKS}=10", "pd.lease=3"), repeat=2)).values()
+    runs = [trial.spec for trial in Sides(sides(set=(f"{TICKS}=10", "pd.lease=3"), repeat=2)).trials.values()]
     of_a, of_b = (f"{TICKS}=10", "pd.lease=3"), (f"{TICKS}=10", QUICKER)
     assert [(spec.seed, spec.set) for spec in runs] == [(1, of_a), (3, of_b), (2, of_a), (4, of_b)]
 
@@ -98,7 +96,7 @@ def concluded(tmp_path, monkeypatch):
             for name in side.specs:
                 tables[folder / name] = repeat(row(down=(down, down + 1))).table
                 outcomes[name] = RunOutcome(ExitCode.VALID, str(folder / name), "", "")
-        outcomes |= dict.fromkeys(list(_alternating(planned))[ended:], INTERRUPTED_OUTCOME)
+        outcomes |= dict.fromkeys(list(Sides(planned).trials)[ended:], INTERRUPTED_OUTCOME)
         monkeypatch.setattr("quorumquake.harness.drill.result.read_results", lambda run: run.path)
         monkeypatch.setattr("quorumquake.harness.drill.result.table_of", tables.get)
         return conclude_drills(planned, outcomes)
@@ -122,6 +120,8 @@ def test_the_worst_of_both_sides_and_their_comparison_decides(concluded, case, c
     assert (entry.code, words in entry.headline) == (code, True)
     assert entry.verdict != "anomaly"
     assert document_of(entries).headline.startswith("0 runs")
+    assert entry.clause() in entry.headline
+    assert "Unknown: " not in entry.headline
     is_worse = ET.fromstring(runs_junit(entries)).find("testcase[@classname='quorumquake.versus']/failure") is not None
     assert is_worse == ("worse" in words)
 
@@ -129,19 +129,12 @@ def test_the_worst_of_both_sides_and_their_comparison_decides(concluded, case, c
 @pytest.mark.long
 @pytest.mark.parametrize("code", [ExitCode.USAGE, ExitCode.ENVIRONMENT])
 def test_no_run_follows_a_setting_that_only_a_started_server_refuses(tmp_path, monkeypatch, code):
-    def run_trials(trials, *_):
-        begun.extend(trials)
-        return {name: RunOutcome(code if ", B" in name else ExitCode.VALID, "", "", "") for name in trials}
-
-    begun = []
-    monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
-    monkeypatch.setattr(command, "run_trials", run_trials)
     with without_engine(lambda _: None):
         planned = sides(cluster="docker", client="client-go", out=str(tmp_path))
-    for side in planned:
-        side.open_folder()
-    command._run_in_turn(planned)
-    assert begun == ["drill, A, seed 1", "drill, B, seed 7"]
+    begun, _ = run_sides(
+        planned, lambda spec: RunOutcome(code if spec.set else ExitCode.VALID, "", "", ""), monkeypatch
+    )
+    assert [spec.seed for spec in begun] == [1, 7]
 
 
 def test_a_gate_has_both_sides_in_each_repetition(tmp_path):
