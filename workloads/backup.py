@@ -1,9 +1,9 @@
 """Backups by a snapshot read, restored below another prefix while transfers and faults go on."""
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from functools import partial
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -11,12 +11,12 @@ from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api import TIMESTAMPS, Store, Txn
-from quorumquake.harness.core.interfaces import Checker, WorkloadOption
+from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.background import Transfers
-from quorumquake.workloads.parts.base import read_share
+from quorumquake.workloads.parts.base import accounts_option, read_share
 from quorumquake.workloads.parts.client import Keyspace, Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
 
@@ -36,13 +36,8 @@ class Backup(Transfers):
     claim = "strict-serializable"
     driver_needs = ("scan",)
     needs = (TIMESTAMPS,)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
-        "page-by-page": "The application reads each page of a backup at a timestamp of its own."
-    })
-    OPTIONS = (
-        WorkloadOption("accounts", 64, "how many accounts there are", minimum=2),
-        read_share(10),
-    )
+    MISTAKES = frozendict({"page-by-page": "The application reads each page of a backup at a timestamp of its own."})
+    OPTIONS = (accounts_option(64), read_share(10))
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
         """Back up and restore the accounts for ``backup``, and return summaries of both copies.

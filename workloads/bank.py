@@ -28,7 +28,7 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
-from quorumquake.workloads.parts.base import TxnWorkload, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, accounts_option, read_share
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, HotAccount
 from quorumquake.workloads.parts.modes import PLAIN
@@ -48,15 +48,53 @@ OPEN_OR_CLOSE_CHANCE: Final = (1, 10)  # that a transfer creates or deletes a ke
 IN_LAST_REGION_CHANCE: Final = (4, 10)  # the same for ``load=spread``, where one of four regions has such transfers
 
 
-class Bank(InEpochs):
+class Accounts(TxnWorkload):
+    """The base of workloads whose accounts are the bank's records, and whose histories have the bank's checkers."""
+
+    claim = "strict-serializable"
+    kind = BANK
+    _layout: AccountKeys
+    _codec: RecordCodec
+
+    def stored_key(self, key: Any, epoch: int) -> bytes | None:
+        """Return the key of an account in an epoch; None if there is no such account."""
+        return self._layout.key_in_epoch(key, epoch) if key in range(len(self._layout.keys)) else None
+
+    def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:
+        """Return the accounts that an operation wrote, and those that it asked for."""
+        if op.f == "transfer":
+            return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
+        return [], op.value["accounts"] if "accounts" in op.value else list(range(len(self._layout.keys)))
+
+    def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+        """Return the operation with its drawn mode in its value: how a transfer locks, or that a read is stale."""
+        if f == "transfer":
+            return f, {**value, "mode": modes.get("locks", PLAIN["locks"])}
+        return f, {**value, "via": "stale"} if modes.get("read_from") == "stale" else value
+
+    def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
+        """Return a generator of reads that verify that acknowledged transfers are stored at their commit timestamps.
+
+        It checks the fraction ``share`` of them, or all if there are anomalies.
+        """
+
+        def describe(transfer: Op) -> dict[str, Any] | None:
+            value = transfer.value
+            if value["commit_ts"] < self.oldest_ts():
+                return None
+            accounts = sorted(record[0] for record in value["write"])
+            return {"id": next(self.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
+
+        return ReadbackGenerator(history, acknowledged_transfers(history).tolist(), describe, share, anomalies)
+
+
+class Bank(Accounts, InEpochs):
     """Transfer money between accounts, and read all of them: the total stays the same."""
 
     name = "bank"
-    claim = "strict-serializable"
-    kind = BANK
     usual_locks = MIXED
     OPTIONS = (
-        WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
+        accounts_option(8),
         WorkloadOption("total", 800, "the money in all accounts together", minimum=1),
         WorkloadOption("max_transfer", 5, "the largest amount moved at once", minimum=1),
         read_share(),
@@ -102,19 +140,9 @@ class Bank(InEpochs):
             return [self._layout.keys[account] for account in self._traffic.borders]
         return self._layout.split_keys()
 
-    def stored_key(self, key: Any, epoch: int) -> bytes | None:
-        """Return the key of an account in an epoch; None if there is no such account."""
-        return self._layout.key_in_epoch(key, epoch) if key in range(len(self._layout.keys)) else None
-
-    def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:
-        """Return the accounts that an operation wrote, and those that it asked for."""
-        if op.f == "transfer":
-            return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
-        return [], op.value["accounts"] if "accounts" in op.value else list(range(len(self._layout.keys)))
-
     async def setup(self, store: Store) -> None:
         """Write the initial balances, and return once a read shows all accounts."""
-        await open_accounts(store, self._layout, self._codec, self.set_up())
+        await open_accounts(store, self._layout, self._codec, dict(enumerate(self.set_up())))
 
     def set_up(self) -> list[int]:
         """Return the first balance of each account."""
@@ -188,20 +216,9 @@ class Bank(InEpochs):
         value = {name: field for name, field in value.items() if name != "closes"}
         return {**value, "last": initial_record(value["to"], 0).row()} if "last" in value else value
 
-    def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
-        """Return the operation with its drawn mode in its value: how a transfer locks, or that a read is stale."""
-        return in_bank_mode(f, value, modes)
-
     def final_generator(self) -> Generator:
         """Return reads of all accounts by every thread."""
         return FinalBankReads(self.unique)
-
-    def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
-        """Return a generator of reads that verify that acknowledged transfers are stored at their commit timestamps.
-
-        It checks the fraction ``share`` of them, or all if there are anomalies.
-        """
-        return transfer_readbacks(self, history, share, anomalies)
 
     def streaming(self) -> StreamingBank:
         """Return a checker that checks the history during the run, in small blocks, to detect an anomaly early."""
@@ -211,28 +228,6 @@ class Bank(InEpochs):
         """Return the checkers. The first one is reported first: a cycle says more than a wrong sum."""
         balance = TotalBalance(self.options["accounts"], self.options["total"])
         return (StrictSerializability(), balance, HalfCommits(), Stats())
-
-
-def in_bank_mode(f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
-    """Return an operation of a bank with its modes in its value."""
-    if f == "transfer":
-        return f, {**value, "mode": modes.get("locks", PLAIN["locks"])}
-    return f, {**value, "via": "stale"} if modes.get("read_from") == "stale" else value
-
-
-def transfer_readbacks(
-    bank: TxnWorkload, history: History, share: float, anomalies: Sequence[Anomaly]
-) -> ReadbackGenerator:
-    """Return the readbacks of the transfers of a bank; see ``ReadbackGenerator``."""
-
-    def describe(transfer: Op) -> dict[str, Any] | None:
-        value = transfer.value
-        if value["commit_ts"] < bank.oldest_ts():
-            return None
-        accounts = sorted(record[0] for record in value["write"])
-        return {"id": next(bank.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
-
-    return ReadbackGenerator(history, acknowledged_transfers(history).tolist(), describe, share, anomalies)
 
 
 class FinalBankReads:

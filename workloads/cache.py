@@ -1,8 +1,8 @@
 """A stock that is sold under pessimistic locks, beside a local cache in each process."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, ClassVar, Final
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import Store
@@ -30,7 +30,7 @@ class Cache(TxnWorkload):
     name = "cache"
     claim = "strict-serializable"
     usual_locks = "pessimistic"
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "cache-under-lock": "The application takes the stock from its cache although it holds the lock."
     })
     OPTIONS = (WorkloadOption("items", 4, "how many items there are", minimum=1), read_share(5))
@@ -113,7 +113,7 @@ def _wrong_stocks(
     operation name, type and item.
     """
     for item, (sold, delivered) in enumerate(read.value):
-        count = sum(sold == item for sold, _ in sales)
+        count = sum(sold_item == item for sold_item, _ in sales)
         most_sales, most_deliveries = (entries[f, INVOKE, item] - entries[f, FAIL, item] for f in ("sell", "deliver"))
         low, high = (DELIVERED * (1 + deliveries) for deliveries in (entries["deliver", OK, item], most_deliveries))
         stock = f"but the stock says {sold} of {delivered}"

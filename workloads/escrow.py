@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.checkers.mentions import naming
@@ -14,7 +14,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, accounts_option, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -44,11 +44,11 @@ class Escrow(TxnWorkload):
     name = "escrow"
     claim = "strict-serializable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "confirm-blindly": "The coordinator confirms its payment without checking that it is still frozen."
     })
     OPTIONS = (
-        WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
+        accounts_option(8),
         WorkloadOption("interrupted", 6, "coordinators that crash or pause between the phases, in percent"),
         read_share(2),  # each read returns all payments
     )

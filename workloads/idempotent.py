@@ -2,7 +2,7 @@
 
 from collections import Counter, deque
 from collections.abc import Iterator, Mapping
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.checkers.mentions import naming
@@ -12,7 +12,7 @@ from quorumquake.harness.core.op import FAIL, INFO, INVOKE, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, accounts_option, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -31,12 +31,12 @@ class Idempotent(TxnWorkload):
     name = "idempotent"
     claim = "strict-serializable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "check-then-pay": "The application looks for an earlier payment in one transaction and pays in the next.",
         "trust-the-lock": "The same, under a lock that can expire in between.",
     })
     OPTIONS = (
-        WorkloadOption("accounts", 8, "how many accounts there are", minimum=1),
+        accounts_option(8, minimum=1),
         WorkloadOption("lock", "none", "whether a sender locks the order first", ("none", "ttl")),
         read_share(2),  # each read returns all orders
     )

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 import itertools
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from typing import Any, ClassVar, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import Store
@@ -34,7 +34,7 @@ class Ingest(TxnWorkload):
     name = "ingest"
     claim = "linearizable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "new-keys": "The application gives rows new keys when it writes them again after an unknown outcome."
     })
     OPTIONS = (

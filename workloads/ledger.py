@@ -1,16 +1,16 @@
 """Double entry: every change of a balance has a record in the audit log, and every record has its change."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any, ClassVar, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.checkers.mentions import naming
-from quorumquake.harness.core.interfaces import Checker, WorkloadOption
+from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, accounts_option, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -27,11 +27,11 @@ class Ledger(TxnWorkload):
     name = "ledger"
     claim = "strict-serializable"
     driver_needs = ("scan",)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "log-after-commit": "The application writes the log in a second transaction, after the balances."
     })
     OPTIONS = (
-        WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
+        accounts_option(8),
         read_share(2),  # each read returns the whole log
     )
 

@@ -1,7 +1,7 @@
 """The same registers read in four ways, each with its own consistency level."""
 
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, ClassVar, Final
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
 
 import msgspec
 
@@ -86,7 +86,7 @@ class Levels(TxnWorkload):
     claim = "linearizable"
     needs = (READ_REPLICAS,)
     own_modes = ("follower", "stale")
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "effect-before-cause": "The application refreshes its copy of a register without those that it depends on."
     })
     OPTIONS = (KEYS, read_share(70))

@@ -14,7 +14,6 @@ from typing import Any, Final, Literal
 from quorumquake.checkers.bank.balance import TotalBalance
 from quorumquake.checkers.bank.half_commits import HalfCommits
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability
-from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.payments.checker import AuditChecker
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.streaming.payments import StreamingPayments
@@ -29,14 +28,13 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.bank import in_bank_mode, transfer_readbacks
+from quorumquake.workloads.bank import Accounts
 from quorumquake.workloads.parts.bank_client import open_accounts
-from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
-from quorumquake.workloads.parts.base import TxnWorkload
+from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec
+from quorumquake.workloads.parts.base import accounts_option
 from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, FixedRate, clients_for
 from quorumquake.workloads.parts.payment_client import GRACE_S, PaymentClient
 from quorumquake.workloads.parts.readback import ReadbackGenerator
-from quorumquake.workloads.parts.setup import write_initial
 from quorumquake.workloads.parts.whole_reads import WholeReads
 
 USUAL_RATE: Final = 20.0  # payments a second
@@ -53,7 +51,7 @@ AUDIT_STARTS: Final = 3
 RETRY_NS: Final = 500 * MILLISECOND
 
 
-class Payments(TxnWorkload):
+class Payments(Accounts):
     """Transfer money between many accounts at a fixed rate, and find each transfer in a final audit.
 
     Attributes:
@@ -61,12 +59,10 @@ class Payments(TxnWorkload):
     """
 
     name = "payments"
-    claim = "strict-serializable"
-    kind = BANK
     needs = (TIMESTAMPS,)
     driver_needs = ("scan",)
     OPTIONS = (
-        WorkloadOption("accounts", 2000, "how many accounts there are", minimum=2),
+        accounts_option(2000),
         WorkloadOption("regions", 20, "over how many regions the accounts are spread", minimum=1),
         WorkloadOption("deadline", 3, "after how many seconds a payment or a read gives up", minimum=1),
         WorkloadOption("whole_read_every", 0, "the seconds between two reads of all accounts; 0 means never"),
@@ -97,10 +93,8 @@ class Payments(TxnWorkload):
 
     async def reopen(self, store: Store) -> None:
         """Write the initial balances of the odd accounts that the recovery has lost."""
-        records = [initial_record(account, BALANCE) for account in range(1, len(self._layout.keys), 2)]
-        await write_initial(
-            store, {self._layout.keys[record.account]: self._codec.encode(record) for record in records}
-        )
+        odd = range(1, len(self._layout.keys), 2)
+        await open_accounts(store, self._layout, self._codec, dict.fromkeys(odd, BALANCE))
 
     def reopen_books(self) -> None:
         """Go on with the odd accounts, after a client process has called ``reopen``."""
@@ -123,19 +117,9 @@ class Payments(TxnWorkload):
         """Return the keys of all accounts, in order."""
         return self._layout.keys
 
-    def stored_key(self, key: Any, epoch: int) -> bytes | None:  # noqa: ARG002
-        """Return the key of an account; None if there is no such account."""
-        return self._layout.keys[key] if type(key) is int and 0 <= key < len(self._layout.keys) else None
-
-    def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:
-        """Return the accounts that an operation wrote, and those that it asked for."""
-        if op.f == "transfer":
-            return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
-        return [], list(range(len(self._layout.keys))) if op.is_uncounted else op.value["accounts"]
-
     async def setup(self, store: Store) -> None:
         """Write the initial balances, and return once a read shows all accounts."""
-        await open_accounts(store, self._layout, self._codec, [BALANCE] * len(self._layout.keys))
+        await open_accounts(store, self._layout, self._codec, dict.fromkeys(range(len(self._layout.keys)), BALANCE))
 
     def client(self, store: Store) -> PaymentClient:
         """Make the client of one process."""
@@ -159,10 +143,6 @@ class Payments(TxnWorkload):
         accounts = self._rounds.accounts(number, speed=WRITES_PER_READ, is_ahead=True)
         return {"id": next(self.unique), "via": "batch_get", "accounts": sorted(accounts)}
 
-    def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
-        """Return the operation with its drawn mode in its value."""
-        return in_bank_mode(f, value, modes)
-
     def independent(self, f: str, value: dict[str, Any]) -> dict[str, Any]:  # noqa: ARG002
         """Return an operation's value without the timestamp of an audit, which means nothing in another run."""
         return {name: field for name, field in value.items() if name != "ts"}
@@ -174,7 +154,7 @@ class Payments(TxnWorkload):
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
         """Return the bank's readbacks, which show whether tikv-client has dropped a write. A few clients suffice."""
         is_open = self._books == "open"
-        readbacks = transfer_readbacks(self, history, share if is_open else 0, anomalies if is_open else ())
+        readbacks = super().readback_generator(history, share if is_open else 0, anomalies if is_open else ())
         readbacks.clients = READBACK_CLIENTS
         return readbacks
 

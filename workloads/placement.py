@@ -2,9 +2,9 @@
 
 import contextlib
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator
 from functools import partial
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -41,9 +41,7 @@ class Placement(SingleKeys):
     name = "placement"
     claim = "strict-serializable"
     needs = (PLACE_REPLICAS,)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
-        "move-by-hand": "An operator moves replicas by hand, into any zone."
-    })
+    MISTAKES = frozendict({"move-by-hand": "An operator moves replicas by hand, into any zone."})
     OPTIONS = (KEYS, read_share(20))
 
     async def setup(self, store: Store) -> None:

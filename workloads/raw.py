@@ -140,7 +140,7 @@ class Raw(TxnWorkload):
         if f == "scan":
             return [(name(value[0][0]), None), (name(value[-1][0]) + b"\0", None)]
         pairs = [(value[0][0], item) for item in value[0][1]] if f == "cas" else value
-        return [(name(key), None if value is None else encode(value, self.name)) for key, value in pairs]
+        return [(name(key), None if item is None else encode(item, self.name)) for key, item in pairs]
 
     def _decoded(self, pairs: Sequence[RawPair]) -> list[list[Any]]:
         return [[self._keyspace.key_of(key), None if data is None else decode(data)[0]] for key, data in pairs]

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.run.recovery import WINDOW_S, find_slow_recovery, recovery_times
@@ -39,7 +39,7 @@ class Recovery(SingleKeys):
     name = "recovery"
     claim = "strict-serializable"
     needs = ("kill",)
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "endless-backoff": "The application doubles its pause after every error, and never shortens it again."
     })
     OPTIONS = (

@@ -19,7 +19,7 @@ from quorumquake.harness.records.table.keys import index_key
 from quorumquake.harness.records.table.selects import SELECT, TABLE, Query, is_select
 from quorumquake.workloads.bank import Bank, FinalBankReads
 from quorumquake.workloads.parts.bank_record import initial_record
-from quorumquake.workloads.parts.base import TARGETS, read_share
+from quorumquake.workloads.parts.base import TARGETS, accounts_option, read_share
 from quorumquake.workloads.parts.setup import write_initial
 from quorumquake.workloads.parts.table_client import INDEX_VALUE, RowCodec, RowKeys, TableClient
 from quorumquake.workloads.parts.table_queries import EVERYTHING, Queries, for_replicas
@@ -48,7 +48,7 @@ class Table(Bank):
     needs = (READ_TABLES,)
     has_plain_values = False
     OPTIONS = (
-        WorkloadOption("accounts", 300, "how many accounts there are", minimum=TARGETS),
+        accounts_option(300, minimum=TARGETS),
         WorkloadOption("total", 30_000, "the money in all accounts together", minimum=1),
         WorkloadOption("max_transfer", 20, "the largest amount moved at once", minimum=1),
         read_share(60),

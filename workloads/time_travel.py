@@ -5,7 +5,7 @@ import contextlib
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.checkers.mentions import naming
@@ -13,12 +13,12 @@ from quorumquake.cluster.api import COLLECT_GARBAGE, LOGICAL_BITS, Evidence, Sna
 from quorumquake.cluster.api.errors import RefusedByServer, StoreError
 from quorumquake.cluster.api.store import Compacts
 from quorumquake.harness.core.generators import deferred, limit, observed, phases, repeat, sequence
-from quorumquake.harness.core.interfaces import Checker, Generator, WorkloadOption
+from quorumquake.harness.core.interfaces import Checker, Generator
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.background import PossibleBalances, Transfers
-from quorumquake.workloads.parts.base import read_share
+from quorumquake.workloads.parts.base import accounts_option, read_share
 from quorumquake.workloads.parts.client import Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
 
@@ -45,13 +45,10 @@ class TimeTravel(Transfers):
     claim = "strict-serializable"
     needs = (COLLECT_GARBAGE,)
     reach_ms = KEPT_MS
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "own-clock": "The application reads at the time of its own clock, which is 50 ms ahead of PD."
     })
-    OPTIONS = (
-        WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
-        read_share(40),
-    )
+    OPTIONS = (accounts_option(8), read_share(40))
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         super().__init__(options, run_id)

@@ -1,17 +1,17 @@
 """Withdrawals that must never overdraw an account: one transaction checks the balance and deducts the amount."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from typing import Any, ClassVar, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.checkers.mentions import naming
-from quorumquake.harness.core.interfaces import Checker, WorkloadOption
+from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, accounts_option, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -25,13 +25,10 @@ class Withdraw(TxnWorkload):
 
     name = "withdraw"
     claim = "strict-serializable"
-    MISTAKES: ClassVar[Mapping[str, str]] = frozendict({
+    MISTAKES = frozendict({
         "check-then-deduct": "The application checks the balance in one transaction and deducts in the next."
     })
-    OPTIONS = (
-        WorkloadOption("accounts", 3, "how many accounts there are", minimum=1),
-        read_share(10),
-    )
+    OPTIONS = (accounts_option(3, minimum=1), read_share(10))
 
     def initial(self) -> dict[int, int]:
         """Return the initial balances, which are equal for all accounts."""

@@ -5,7 +5,7 @@ cancelled.
 """
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, cast
 
 from quorumquake.cluster.api import ReadFrom, Snapshot, Store, Txn
@@ -31,9 +31,9 @@ SCANNED: Final = 8  # accounts that a scan of a later epoch scans, each by itsel
 _Scan = Callable[[bytes, bytes, int], Awaitable[list[tuple[bytes, bytes]]]]  # takes the start, the end and a limit
 
 
-async def open_accounts(store: Store, layout: AccountKeys, codec: RecordCodec, balances: Sequence[int]) -> None:
+async def open_accounts(store: Store, layout: AccountKeys, codec: RecordCodec, balances: Mapping[int, int]) -> None:
     """Write the first record of each account; return once all are surely there."""
-    records = [initial_record(account, balance) for account, balance in enumerate(balances)]
+    records = [initial_record(account, balance) for account, balance in balances.items()]
     await write_initial(store, {layout.keys[record.account]: codec.encode(record) for record in records})
 
 
@@ -50,7 +50,7 @@ class BankClient(TxnClient):
     async def _perform(self, _: TxnClient, f: str, value: Any) -> None:
         self._enter(self.modes.get(EPOCH, 0))
         if f == SET_UP:
-            await open_accounts(self.store, self._layout, self._codec, value)
+            await open_accounts(self.store, self._layout, self._codec, dict(enumerate(value)))
             return
         await {"transfer": self._transfer, "read": self._read, "readback": self._read_back}[f](value)
         self._remember(value)

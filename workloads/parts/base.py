@@ -67,6 +67,11 @@ def read_share(default: int = 30) -> WorkloadOption:
     return WorkloadOption("read_share", default, "operations that only read, in percent")
 
 
+def accounts_option(default: int, minimum: int = 2) -> WorkloadOption:
+    """Return the definition of the workload option ``accounts``."""
+    return WorkloadOption("accounts", default, "how many accounts there are", minimum=minimum)
+
+
 def _name_of(workload: type) -> str:
     """Derive a workload's name from its class name: ``ticket-sales`` for ``TicketSales``."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|_+", "-", workload.__name__).strip("-").lower()

@@ -13,11 +13,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.rng import Stream
 
-PLAIN = frozendict({
-    "locks": "optimistic",
-    "commit": "two-phase",
-    "read_from": "leader",
-})  # what an operation without modes does
+# What an operation without modes does.
+PLAIN: Final = frozendict({"locks": "optimistic", "commit": "two-phase", "read_from": "leader"})
 MIXED_COMMITS: Final = ("two-phase", "async", "one-phase")  # pipelined transactions would block the others
 FAIR: Final = "fair"
 # The operations of a run with one of these variants have the ordinary mode. A feature changes how the store serves it.
