@@ -41,6 +41,7 @@ class Description(NamedTuple):
         breaks: the weakest consistency model that it rules out; None if there is none, or not always the same.
         fails_with: for a finding that is only reported by default, the option whose value ``fail`` changes that.
         timed: whether it rests on a deadline, so that it proves nothing on a crowded machine.
+        is_stall: whether its incident is a stall.
     """
 
     checkers: str
@@ -49,6 +50,7 @@ class Description(NamedTuple):
     breaks: str | None = None
     fails_with: str = ""
     timed: bool = False
+    is_stall: bool = False
 
 
 _TXNS: Final = "strict-serializability, list-append, rw-register"
@@ -327,7 +329,7 @@ _OF_BACKUPS: Final = frozendict({
         "A replica lacks an ingested key, has only a part of a request, or has a key of a refused one."),
     "stalled-checkpoint": Description("tikv-backups", "Stalled log backup",
         "After the faults, the checkpoint did not advance within its bound, although nothing held it back.",
-        timed=True),
+        timed=True, is_stall=True),
 })  # fmt: skip
 _OF_PROGRAMS: Final = frozendict({
     "uncommitted-read": Description("fuzz, weak-reads", "Read of an uncommitted value",
@@ -434,29 +436,32 @@ _OF_CLUSTER: Final = frozendict({
 
 _OF_STALLS: Final = frozendict({
     "stalled-region": Description("progress, takeover", "Stalled region",
-        "A region did not serve within the bound, although its majority was healthy and connected.", timed=True),
+        "A region did not serve within the bound, although its majority was healthy and connected.",
+        timed=True, is_stall=True),
     "stalled-key": Description("progress", "Stalled key",
         "A key could not be read and locked within the bound, although its region served and no live lock held it.",
-        timed=True),
+        timed=True, is_stall=True),
     "stalled-replica": Description("progress", "Stalled replica",
         "After the faults, a replica applied nothing although it was behind, or served no read, within the bound.",
-        timed=True),
+        timed=True, is_stall=True),
     "stalled-timestamps": Description("progress, takeover", "Stalled timestamps",
-        "PD gave no current timestamp within the bound, although its majority was healthy and connected.", timed=True),
+        "PD gave no current timestamp within the bound, although its majority was healthy and connected.",
+        timed=True, is_stall=True),
     "stalled-resolved-ts": Description("progress", "Stalled resolved timestamp",
         "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back.",
-        timed=True),
+        timed=True, is_stall=True),
     "stalled-agreement": Description("progress", "Members that disagree",
         "Without a write, replicas or PD did not agree on a leader, an epoch or the log within the deadline.",
-        timed=True),
+        timed=True, is_stall=True),
     "stalled-read": Description("progress", "Stalled read",
-        "Without a write, a replica that agreed with its leader served no read within the bound.", timed=True),
+        "Without a write, a replica that agreed with its leader served no read within the bound.",
+        timed=True, is_stall=True),
     "stalled-safe-ts": Description("progress", "Stalled safe timestamp",
         "Without a write, a replica's safe timestamp reached neither the oldest lock nor the present in time.",
-        timed=True),
+        timed=True, is_stall=True),
     "stalled-library": Description("progress", "Stalled client library",
         "The client library kept failing to write a key, while an unchanged leader served direct requests for it.",
-        timed=True),
+        timed=True, is_stall=True),
     "diverged-records": Description("progress, storm", "Diverged records",
         "Two replicas had applied the same Raft log, but had different records above the safe point."),
     "serving-removed-replica": Description("storm", "Removed replica that serves",

@@ -60,6 +60,13 @@ class FoundAnomalies:
 
         self.add(name, explain)
 
+    def add_timed(self, name: str, text: str, start: int, end: int, *, facts: Facts = NO_FACTS) -> None:
+        """Count one anomaly that has times instead of operations."""
+        before = len(self.anomalies)
+        self.add_stated(name, [], text, facts)
+        if len(self.anomalies) > before:
+            self.anomalies[-1] = replace(self.anomalies[-1], start_ns=start, end_ns=end)
+
     def add_all(self, name: str, cases: Sequence[Any] | Integers, explain: Callable[[Any], Explained]) -> None:
         """Count an anomaly for each case, and explain the first ones by ``explain(case)``.
 

@@ -4,7 +4,6 @@ A kind lets a history be checked without the workload that made it: one of this 
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from pkgutil import resolve_name
 from typing import Final
 
 import msgspec
@@ -34,6 +33,20 @@ from quorumquake.checkers.txn.columns import ListAppendEncoder, RwRegisterEncode
 from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import Checker, RowEncoder
 from quorumquake.harness.core.op import Op
+
+# All checkers together take longer to import than a small check takes.
+lazy from quorumquake.checkers.bank.balance import RecordedBalance
+lazy from quorumquake.checkers.bank.half_commits import HalfCommits
+lazy from quorumquake.checkers.bank.strict_serializability import StrictSerializability
+lazy from quorumquake.checkers.bank.totals import SameTotal
+lazy from quorumquake.checkers.collections.counter import CounterChecker
+lazy from quorumquake.checkers.collections.queue import QueueChecker
+lazy from quorumquake.checkers.collections.set import SetElements
+lazy from quorumquake.checkers.collections.timestamps import TimestampChecker
+lazy from quorumquake.checkers.register.checker import RegisterConsistency
+lazy from quorumquake.checkers.register.linearizability import KvLinearizability
+lazy from quorumquake.checkers.run.stats import Stats
+lazy from quorumquake.checkers.txn.checker import ListAppendChecker, RwRegisterChecker
 
 
 class Kind(msgspec.Struct, frozen=True):
@@ -104,26 +117,8 @@ def _transaction(write: str, *, of_lists: bool) -> Callable[[Op], bool | None]:
     return recognises
 
 
-def _checker(name: str) -> Callable[..., Checker]:
-    """Import a checker when it is needed: all of them together take longer than a small check."""
-    return resolve_name(f"quorumquake.checkers.{name}")
-
-
 def _rw_register(order: str = "") -> Sequence[Checker]:
-    return [
-        _checker("txn.checker:RwRegisterChecker")(
-            sequential_keys=bool(order), linearizable_keys=order == "linearizable"
-        )
-    ]
-
-
-def _bank() -> Sequence[Checker]:
-    return [
-        _checker("bank.strict_serializability:StrictSerializability")(),
-        _checker("bank.balance:RecordedBalance")(),
-        _checker("bank.half_commits:HalfCommits")(),
-        _checker("run.stats:Stats")(),
-    ]
+    return [RwRegisterChecker(sequential_keys=bool(order), linearizable_keys=order == "linearizable")]
 
 
 def _set_encoder() -> RowEncoder:
@@ -147,7 +142,7 @@ LIST_APPEND: Final = Kind(
     "transactions that append to lists and read them",
     ListAppendEncoder,
     _transaction("append", of_lists=True),
-    lambda: [_checker("txn.checker:ListAppendChecker")()],
+    lambda: [ListAppendChecker()],
     TRANSACTIONAL,
     (STRICT_SERIALIZABLE,),
 )
@@ -166,7 +161,7 @@ BANK: Final = Kind(
     "transfers between accounts, with the versions of what they read and wrote",
     BankEncoder,
     _accepted_by(BankEncoder, "transfer", "read", "readback"),
-    _bank,
+    lambda: [StrictSerializability(), RecordedBalance(), HalfCommits(), Stats()],
     TRANSACTIONAL,
     (STRICT_SERIALIZABLE,),
 )
@@ -175,7 +170,7 @@ BANK_TOTALS: Final = Kind(
     "transfers between accounts and reads of all balances, without versions",
     TotalsEncoder,
     _accepted_by(TotalsEncoder, "transfer"),
-    lambda: [_checker("bank.totals:SameTotal")()],
+    lambda: [SameTotal()],
     (SERIALIZABLE, STRICT_SERIALIZABLE),
 )
 REGISTER: Final = Kind(
@@ -183,7 +178,7 @@ REGISTER: Final = Kind(
     "reads, writes and compare-and-set of one register, or of many by key",
     RegisterEncoder,
     _accepted_by(RegisterEncoder, "write", "cas"),
-    lambda: [_checker("register.checker:RegisterConsistency")()],
+    lambda: [RegisterConsistency()],
     OF_REGISTERS,
     (LINEARIZABLE,),
 )
@@ -192,7 +187,7 @@ KV: Final = Kind(
     "get, put and append of strings by key",
     KvEncoder,
     _accepted_by(KvEncoder, "get", "put", "append"),
-    lambda: [_checker("register.linearizability:KvLinearizability")()],
+    lambda: [KvLinearizability()],
     OF_REGISTERS,
     (LINEARIZABLE,),
 )
@@ -201,7 +196,7 @@ SET: Final = Kind(
     "elements are added, reads return all of them",
     _set_encoder,
     _accepted_by(_set_encoder, "add"),
-    lambda: [ByKey(_checker("collections.set:SetElements")())],
+    lambda: [ByKey(SetElements())],
     (EVENTUAL, LINEARIZABLE),
 )
 COUNTER: Final = Kind(
@@ -209,7 +204,7 @@ COUNTER: Final = Kind(
     "amounts are added, reads return the sum",
     _counter_encoder,
     _accepted_by(_counter_encoder, "add"),
-    lambda: [ByKey(_checker("collections.counter:CounterChecker")())],
+    lambda: [ByKey(CounterChecker())],
     (EVENTUAL,),
 )
 QUEUE: Final = Kind(
@@ -217,7 +212,7 @@ QUEUE: Final = Kind(
     "elements are enqueued, dequeued and drained",
     _queue_encoder,
     _accepted_by(_queue_encoder, "enqueue", "dequeue", "drain"),
-    lambda: [ByKey(_checker("collections.queue:QueueChecker")())],
+    lambda: [ByKey(QueueChecker())],
 )
 LOCK: Final = Kind(
     "lock",
@@ -233,7 +228,7 @@ TIMESTAMPS: Final = Kind(
     "timestamps of an oracle, or unique ids",
     TimestampEncoder,
     _accepted_by(TimestampEncoder, *ORDERED, *UNIQUE),
-    lambda: [_checker("collections.timestamps:TimestampChecker")()],
+    lambda: [TimestampChecker()],
 )
 
 KINDS: Final[Mapping[str, Kind]] = frozendict({

@@ -140,9 +140,8 @@ def closed(models: Mapping[str, Validity]) -> dict[str, Validity]:
     """
     found: dict[str, Validity] = dict(models)
     for model in models:
-        above = [above for above in stronger(model) if above in models]
         if models[model] is False:
-            found |= dict.fromkeys(above, False)
+            found |= {above: False for above in stronger(model) if above in models}
     for model in models:
         if any(found[above] is True for above in stronger(model) if above in models):
             if found[model] is False:

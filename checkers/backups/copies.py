@@ -10,7 +10,6 @@ from quorumquake.checkers.backups.versions import Versions
 from quorumquake.checkers.commits import Write, shown
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.mentions import naming
-from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.text import count, instant, listed, printable
 from quorumquake.harness.records.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size
@@ -32,7 +31,7 @@ class CopyCheck:
         self.unjudged = 0
 
     def _report(self, name: str, text: str, time_ns: int, facts: Facts) -> None:
-        add_timed(self._found, name, text, time_ns, time_ns, facts=facts)
+        self._found.add_timed(name, text, time_ns, time_ns, facts=facts)
 
     def check_sums(self, summed: Summed) -> None:
         """Compare the checksum, the count and the size of each range of a backup, or of the coprocessor."""

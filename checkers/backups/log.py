@@ -11,7 +11,6 @@ from quorumquake.checkers.backups.versions import Versions
 from quorumquake.checkers.commits import COMMIT_TS, Write, shown
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.mentions import of_write
-from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.records.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited
@@ -68,7 +67,7 @@ class LogCheck:
                 handle(entry)
 
     def _report(self, name: str, text: str, flush: Flushed, facts: Facts = NO_FACTS) -> None:
-        add_timed(self._found, name, text, flush.time_ns, flush.time_ns, facts=facts | Facts(file=flush.file))
+        self._found.add_timed(name, text, flush.time_ns, flush.time_ns, facts=facts | Facts(file=flush.file))
 
     # The files must have nothing but the commits.
 
@@ -177,7 +176,7 @@ class LogCheck:
             f"{count(len(writes), 'write')}. It announced {span.ts} for {keys_text(span.start, span.end)}. "
             f"The first, {first}, {lack}."
         )
-        add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
+        self._found.add_timed(MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
 
     def _report_lost(self, file: str, writes: Sequence[Write], time_ns: int) -> None:
         """Report overwritten writes. Name no store, because the record does not say which stores wrote the file."""
@@ -188,7 +187,7 @@ class LogCheck:
             f"the log backup has lost {count(len(writes), 'write')} below its checkpoint. A later flush overwrote the "
             f"metadata {printable(file, 200)}. The first, {first}, is whole in no other file."
         )
-        add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
+        self._found.add_timed(MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
 
     def stored_later(self) -> int:
         """Return how many of the missing writes a later flush has stored."""
@@ -209,7 +208,7 @@ class LogCheck:
                 "and no lock was left."
             )
             facts = Facts(timestamps=(self.checkpoint,))
-            add_timed(self._found, "stalled-checkpoint", text, self._calm[0].time_ns, waited.time_ns, facts=facts)
+            self._found.add_timed("stalled-checkpoint", text, self._calm[0].time_ns, waited.time_ns, facts=facts)
 
     def _tick(self, tick: Tick) -> None:
         ticks = self._ticks

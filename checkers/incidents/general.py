@@ -19,7 +19,7 @@ _KINDS: Final = frozendict({
     symptoms.FAILED_WRITE: ("G1a", "dirty-update", "refused-but-executed", "log-of-failed-order"),
     symptoms.TIMESTAMPS: ("commit-before-start", "duplicate-commit-ts"),
     symptoms.NO_RECOVERY: ("slow-recovery",),
-    symptoms.STALL: tuple(name for name in ANOMALIES if name.startswith("stalled-")),
+    symptoms.STALL: tuple(name for name, entry in ANOMALIES.items() if entry.is_stall),
 })
 _KIND_OF: Final = frozendict({name: kind for kind, names in _KINDS.items() for name in names})
 _OF_MONEY: Final = frozenset(("money", "totals", "balances", "escrow"))  # checkers
@@ -50,4 +50,4 @@ def is_about_money(name: str) -> bool:
 
 def as_sentence(anomaly: Anomaly) -> str:
     """Return the explanation without the name of the anomaly."""
-    return upper_first(printable(anomaly.explanation.removeprefix(f"{anomaly.name}: ").rstrip("."), _EXPLANATION)) + "."
+    return upper_first(printable(anomaly.text.rstrip("."), _EXPLANATION)) + "."

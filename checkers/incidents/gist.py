@@ -29,7 +29,7 @@ def first_clause(explanation: str) -> str:
 
 def gist(anomaly: Anomaly) -> str:
     """Return the first clause of the explanation, with the time if the history has one. It has no full stop."""
-    clause = first_clause(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    clause = first_clause(anomaly.text)
     clause = printable(clause.strip(), _LONGEST) or printable(anomaly.name)
     if _TIME.search(clause) or not (when := _when(anomaly)):
         return clause
@@ -62,7 +62,7 @@ def further_crashes(first: Anomaly, anomalies: Sequence[Anomaly]) -> str:
 
 def after_gist(anomaly: Anomaly) -> str:
     """Return the explanation without its first clause if ``gist`` quotes that in full; otherwise all of it."""
-    text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")
+    text = anomaly.text
     clause, *rest = _END.split(text, maxsplit=1)
     is_quoted = gist(anomaly).startswith(clause.removesuffix(")")) and text[len(clause) :].startswith(tuple(".;"))
     return upper_first("".join(rest) if is_quoted or gist(anomaly).startswith(text.removesuffix(")")) else text)

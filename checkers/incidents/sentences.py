@@ -63,16 +63,18 @@ class IncidentNarrator:
 
     def sentences(self, group: SymptomGroup) -> list[str]:
         """Describe a group of cases: return the main sentence, followed by sentences with details."""
-        tell = {STALE_READS: self._stale, TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
-        return self._completed(group, (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases))
+        if group.kind == STALE_READS:  # its sentence may begin with the name of a store, which keeps its case
+            return self._completed(group, self._stale(group.cases))
+        describe = {TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
+        main, *details = (describe or (self._lost if group.cases[0].lost else self._forks))(group.cases)
+        return self._completed(group, [upper_first(main), *details])
 
     def named_stores(self, group: SymptomGroup) -> NamedStores | None:
         """Return the stores that the main sentence on stale reads names; None if it names none."""
         stores, are_suspects = self._stores_to_name(group.cases) if group.kind == STALE_READS else ([], False)
         if not stores:
             return None
-        main = f"{self._reads(group.cases)} returned {self._outdated(group.cases)}"
-        return NamedStores(stores, are_suspects, self._completed(group, [main])[0])
+        return NamedStores(stores, are_suspects, self._completed(group, [self._returned(group.cases)])[0])
 
     def _completed(self, group: SymptomGroup, found: list[str]) -> list[str]:
         """Add the cause and the consequence of a group to its phrases, and make sentences of them."""
@@ -82,11 +84,7 @@ class IncidentNarrator:
         if group.led_to:
             lost, *more = self._lost(group.led_to)
             found = [f"{found[0]}; {lost}", *found[1:], *more]
-        return [
-            f"{upper_first(sentence) if sentence.startswith('at least') else sentence}."
-            for sentence in found
-            if sentence
-        ]
+        return [f"{sentence}." for sentence in found if sentence]
 
     def _lost(self, cases: Sequence[SymptomCase]) -> list[str]:
         whole = sum(map(is_whole, cases))
@@ -134,6 +132,9 @@ class IncidentNarrator:
     def _reads(self, cases: Sequence[SymptomCase]) -> str:
         return f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
 
+    def _returned(self, cases: Sequence[SymptomCase]) -> str:
+        return upper_first(f"{self._reads(cases)} returned {self._outdated(cases)}")
+
     def _stores_to_name(self, cases: Sequence[SymptomCase]) -> tuple[list[str], bool]:
         """Return the few stores that answered all stale reads and False, or else their only suspect and True."""
         stores = stores_of(cases)
@@ -143,15 +144,13 @@ class IncidentNarrator:
         return (suspects, True) if len(suspects) == 1 and stores.keys() <= set(suspects) else ([], False)
 
     def _stale(self, cases: Sequence[SymptomCase]) -> list[str]:
-        reads = self._reads(cases)
-        values = self._outdated(cases)
         stores = stores_of(cases)
         keys = self._keys("This concerns", cases)
         blamed, are_suspects = self._stores_to_name(cases)
         if blamed and not are_suspects:
             who = listed([printable(store, 40) for store in blamed])
             cut = " while it was cut off" if len(stores) == 1 and self._was_cut_off(*stores, cases=cases) else ""
-            return [f"{who} answered {reads} with {values}{cut}", keys]
+            return [f"{who} answered {self._reads(cases)} with {self._outdated(cases)}{cut}", keys]
         named = [case for case in cases if case.txn.stores]
         suspects = self._suspects(cases, named)
         if are_suspects:
@@ -159,7 +158,7 @@ class IncidentNarrator:
             if len(named) == len(cases):
                 which = "each" if len(cases) > 1 else "it"
             cut = ", while it was cut off" if self._was_cut_off(*suspects, cases=named) else ""
-            main = f"{reads} returned {values}; {printable(suspects[0], 40)} took part in {which}{cut}"
+            main = f"{self._returned(cases)}; {printable(suspects[0], 40)} took part in {which}{cut}"
             certain = f"It gave the outdated value in at least {stores.total():,}" if stores else ""
             return [main, certain, "A read of several stores does not record which of them gave a value", keys]
         each = [f"{printable(store, 40)} at least {number:,}" for store, number in stores.most_common(_NAMED)]
@@ -167,7 +166,7 @@ class IncidentNarrator:
         if not each and suspects and len(named) == len(cases):
             asked = listed([printable(store, 40) for store in suspects[:_NAMED]])
             who = f"{'It' if len(cases) == 1 else 'Each'} asked {asked}"
-        return [f"{reads} returned {values}", who, keys]
+        return [self._returned(cases), who, keys]
 
     def _suspects(self, cases: Sequence[SymptomCase], named: Sequence[SymptomCase]) -> list[str]:
         """Return the stores that may have served the stale reads in ``cases``.

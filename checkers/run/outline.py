@@ -18,7 +18,15 @@ from quorumquake.checkers.arrays import Calls, calls_of, grouped
 from quorumquake.checkers.run.coverage import Coverage, Shown
 from quorumquake.checkers.run.planned_starts import Pace, load_of, spans_of
 from quorumquake.checkers.run.reads import ReadStatistics, find_reads
-from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
+from quorumquake.checkers.run.stats import (
+    NOTABLE_NS,
+    OUTCOMES,
+    QUANTILES,
+    availability,
+    clients_work,
+    count_errors,
+    with_info_share,
+)
 from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_details
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.figure import percentile
@@ -258,7 +266,7 @@ class Outline:
 
     def outcomes(self) -> dict[str, Any]:
         """Return the numbers of ok, fail and info operations in all epochs, and the share of info."""
-        return _with_share(_total(self._counts))
+        return with_info_share(_total(self._counts))
 
     def by_kind(self) -> dict[str, dict[str, Any]]:
         """Return the counts of outcomes and the quantiles of latency in all epochs, by the name of the operation."""
@@ -269,7 +277,7 @@ class Outline:
                 key: {name: _latency(counts, at) for name, at in QUANTILES.items()} for key, counts in found.items()
             }
 
-        return {f: _with_share(counts) | {"latency_ns": quantiles(f)} for f, counts in self._counts.items()}
+        return {f: with_info_share(counts) | {"latency_ns": quantiles(f)} for f, counts in self._counts.items()}
 
     def stats(self, threads: int) -> dict[str, Any]:
         """Return the outcomes, latencies, errors and availability of all epochs, as the checker ``stats`` does.
@@ -277,8 +285,8 @@ class Outline:
         ``threads`` is the number of client threads.
         """
         errors = {
-            name: dict(errors.most_common()) if isinstance(errors, Counter) else errors
-            for name, errors in self._errors.items()
+            name: dict(tally.most_common()) if isinstance(tally, Counter) else tally
+            for name, tally in self._errors.items()
         }
         found = availability(self.skeleton, threads)
         if (longest := found["longest_outage"]) and longest["end_ns"] - longest["begin_ns"] <= NOTABLE_NS:
@@ -298,11 +306,6 @@ def _total(by_f: Mapping[str, Mapping[Any, int]]) -> Counter[Any]:
         if f != READBACK:
             total.update(counts)
     return total
-
-
-def _with_share(counts: Mapping[str, int]) -> dict[str, Any]:
-    found = {name: counts.get(name, 0) for name in OUTCOMES}
-    return found | {"info_share": round(found["info"] / max(sum(found.values()), 1), 6)}
 
 
 class _Skeleton:

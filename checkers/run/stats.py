@@ -1,7 +1,7 @@
 """Figures on a run: outcomes, latencies, errors, the longest outage, and how fast the clients recovered from faults."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -82,9 +82,13 @@ def by_kind(history: HistoryLike) -> dict[str, dict[str, Any]]:
 
 
 def _counts(kinds: NDArray[Any]) -> dict[str, Any]:
-    counts: dict[str, Any] = {name: int((kinds == code).sum()) for name, code in OUTCOMES.items()}
-    total = sum(counts.values())
-    return counts | {"info_share": round(counts["info"] / total, 6) if total else 0.0}
+    return with_info_share({name: int((kinds == code).sum()) for name, code in OUTCOMES.items()})
+
+
+def with_info_share(counts: Mapping[str, int]) -> dict[str, Any]:
+    """Return the number of operations with each outcome, and the share of those whose outcome is unknown."""
+    found = {name: counts.get(name, 0) for name in OUTCOMES}
+    return found | {"info_share": round(found["info"] / max(sum(found.values()), 1), 6)}
 
 
 def _latencies(took: Longs, kinds: NDArray[Any]) -> dict[str, dict[str, int]]:

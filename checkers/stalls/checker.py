@@ -4,8 +4,6 @@ import itertools
 from collections.abc import Iterator
 from typing import Final, cast
 
-import msgspec
-
 from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
@@ -19,7 +17,7 @@ from quorumquake.checkers.stalls.explain import (
     summary_of,
 )
 from quorumquake.checkers.stalls.sweeps import Stall, StallFinder
-from quorumquake.harness.core.facts import NO_FACTS, Facts
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, printable
@@ -85,7 +83,7 @@ class StallChecker:
                 doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else FOREIGN}")
             else:
                 text = explain(stall, faults)
-                add_timed(found, name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))
+                found.add_timed(name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))
         doubts += _doubts_of(look)
 
         details = availability.details() | {"bound_ms": begin.bound_ms, "bound": begin.timers.describe()}
@@ -161,7 +159,7 @@ def add_difference(found: FoundAnomalies, comparison: Comparison) -> None:
                 facts = Facts(
                     nodes=(a, b), regions=(comparison.region,), stored_keys=(key,), timestamps=(comparison.safe_point,)
                 )
-                add_timed(found, DIVERGED, text, comparison.time, comparison.time, facts=facts)
+                found.add_timed(DIVERGED, text, comparison.time, comparison.time, facts=facts)
                 return
 
 
@@ -171,11 +169,3 @@ def _why_implausible(sweep: Sweep, last_end: int) -> str:
     if any(len({node for voters in attempt.voters for node in voters}) > _MOST_VOTERS for attempt in sweep.attempts):
         return f"a region has more than {_MOST_VOTERS} voters"
     return ""
-
-
-def add_timed(found: FoundAnomalies, name: str, text: str, start: int, end: int, *, facts: Facts = NO_FACTS) -> None:
-    """Add an anomaly that has times instead of operations."""
-    before = len(found.anomalies)
-    found.add_stated(name, [], text, facts)
-    if len(found.anomalies) > before:
-        found.anomalies[-1] = msgspec.structs.replace(found.anomalies[-1], start_ns=start, end_ns=end)

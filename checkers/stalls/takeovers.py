@@ -8,7 +8,6 @@ from typing import Final, cast
 from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import FoundAnomalies
-from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.checkers.stalls.explain import cause_of, describe_replicas
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -69,7 +68,7 @@ def found_in(vacancies: Iterable[Vacancy], faults: Sequence[InjectedFault]) -> F
             ]
             name = "stalled-region" if vacancy.region else "stalled-timestamps"
             facts = Facts(nodes=tuple(sorted(vacancy.replicas)), regions=(vacancy.region,) if vacancy.region else ())
-            add_timed(found, name, " ".join(filter(None, sentences)), vacancy.start, vacancy.end, facts=facts)
+            found.add_timed(name, " ".join(filter(None, sentences)), vacancy.start, vacancy.end, facts=facts)
     return found
 
 

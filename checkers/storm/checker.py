@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.stalls.checker import add_difference, add_timed, comparable
+from quorumquake.checkers.stalls.checker import add_difference, comparable
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.interfaces import CheckContext
@@ -50,7 +50,7 @@ class StormChecker:
                 f"timestamp, although its range had taken a write after the removal of that peer {replica.peer}."
             )
             facts = Facts(nodes=(replica.store,), regions=(replica.region,))
-            add_timed(found, "serving-removed-replica", text, replica.time, replica.time, facts=facts)
+            found.add_timed("serving-removed-replica", text, replica.time, replica.time, facts=facts)
         details = _totals(programs) | _logged_events(self._folder)
         details[MEASURED] = _summary(details)
         doubt = failure or _why_unhealed(details, history)

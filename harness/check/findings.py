@@ -89,7 +89,7 @@ def reported_findings(results: Results) -> list[Finding]:
 
 def finding_of(anomaly: Anomaly) -> Finding:
     """Return the finding that this anomaly leads."""
-    text = " ".join(anomaly.explanation.removeprefix(f"{anomaly.name}: ").split())
+    text = " ".join(anomaly.text.split())
     signature = panic_signature(anomaly.about.message) if anomaly.name in CRASHES else anomaly.rule or ""
     summary = printable(_BACKTRACE.sub("", text), _SUMMARY)
     return Finding(anomaly.name, signature, summary, recognised=anomaly.recognised or None)

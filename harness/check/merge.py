@@ -113,8 +113,7 @@ def _placed(anomaly: Anomaly, epoch: int | None) -> Anomaly:
     """Return the anomaly with the number of its epoch, also in the explanation; unchanged if ``epoch`` is None."""
     if epoch is None:
         return anomaly
-    text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")
-    return replace(anomaly, explanation=f"{anomaly.name}: in epoch {epoch}, {text}", epoch=epoch)
+    return replace(anomaly, explanation=f"{anomaly.name}: in epoch {epoch}, {anomaly.text}", epoch=epoch)
 
 
 def _in_both(one: Mapping[str, Validity], other: Mapping[str, Validity]) -> dict[str, Validity]:

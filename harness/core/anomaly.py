@@ -77,6 +77,11 @@ class Anomaly(msgspec.Struct, frozen=True):
     rule: str | msgspec.UnsetType = msgspec.UNSET
     facts: Facts | msgspec.UnsetType = msgspec.UNSET
 
+    @property
+    def text(self) -> str:
+        """The explanation without the name of the anomaly before it."""
+        return self.explanation.removeprefix(f"{self.name}: ")
+
     @staticmethod
     def of_rule(broken: BrokenRule) -> Anomaly:
         """Return one anomaly for all breaches of a rule that have the same cause. It rules out no model."""

@@ -100,7 +100,7 @@ class Live(Feature, FollowsAnomalies, FollowsSamples):
             self._more_findings += 1
         elif self._clock:
             at = self._clock.now() if anomaly.end_ns is None else anomaly.end_ns
-            explanation, _ = split_backtrace(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+            explanation, _ = split_backtrace(anomaly.text)
             text = _public(first_sentences(explanation, COLUMNS, _FINDING_LINES))
             self._findings.append(Finding(at / SECOND, anomaly.name, text))
 

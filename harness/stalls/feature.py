@@ -11,7 +11,7 @@ import msgspec
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stalls import settling
-from quorumquake.checkers.stalls.checker import NAME, StallChecker, add_timed
+from quorumquake.checkers.stalls.checker import NAME, StallChecker
 from quorumquake.checkers.stalls.explain import name_of, summary_of
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.facilities import facilities_of
@@ -198,7 +198,7 @@ class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, Limits
             is_certain = stall.proof and stall.last.kind != "library" and self._creates_cluster
             if is_certain and self._shown.get(subject) != stall.start:
                 self._shown[subject] = stall.start
-                add_timed(found, name_of(stall), f"{summary_of(stall)}.", stall.start, stall.end)
+                found.add_timed(name_of(stall), f"{summary_of(stall)}.", stall.start, stall.end)
         show_live(self.run, found.anomalies)
 
     def _is_under_fault(self) -> bool:

@@ -84,7 +84,7 @@ def anomalies_of(results: Results) -> list[ShownAnomaly]:
 
 
 def _without_operations(anomaly: Anomaly) -> ShownAnomaly:
-    intro, backtrace = split_backtrace(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    intro, backtrace = split_backtrace(anomaly.text)
     return ShownAnomaly(
         *describe_anomaly(anomaly.name),
         intro=upper_first(intro),

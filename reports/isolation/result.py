@@ -234,7 +234,7 @@ def _examples(runs: Sequence[LevelRun], claim: str, boundary: Sequence[str]) -> 
 
 def in_short(anomaly: Anomaly) -> str:
     """Return a short explanation of an anomaly, without indices, and with its transactions numbered from T1."""
-    text = " ".join(edge.why for edge in anomaly.cycle) or anomaly.explanation.removeprefix(f"{anomaly.name}: ")
+    text = " ".join(edge.why for edge in anomaly.cycle) or anomaly.text
     if anomaly.cycle and anomaly.name == "lost-update":
         text += " One update is lost."
     text = re.sub(r"( at [\d.]+ s)? \(index \d+[^()]*\)", "", text)

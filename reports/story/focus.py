@@ -50,7 +50,7 @@ def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:
     """Return the transactions of an anomaly and, if one of them missed a write, their roles and the key."""
     if anomaly.name == CHANGED:
         return _cold_key_focus(anomaly, history)
-    own = upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    own = upper_first(anomaly.text)
     general = gist_sentence(anomaly) if anomaly.cycle or len(own) > _EXPLANATION else own
     positions = [op.position for op in views(history, anomaly.ops[:_TRANSACTIONS]).values()]
     if not positions:
@@ -159,7 +159,8 @@ def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:
         start_ts = None if story_txns else step["ts"]
         role = "wrote the version that was due" if story_txns else "got a wrong version"
         label, title = f"step {step['id']}", f"{step['do']} of cold keys"
-        story_txns.append(StoryTxn(history.number(began.index), label, title, role, OK, began.time, op.time, start_ts))
+        index = history.number(began.index)
+        story_txns.append(StoryTxn(index, label, title, role, OK, began.time, op.time, start_ts, is_of_client=False))
     key = next((f"cold key {number}" for number in anomaly.about.keys), "")
     sentence = anomaly.explanation.replace(f"{CHANGED}: the", "The", 1)
     writer = story_txns[1] if len(story_txns) > 1 else None

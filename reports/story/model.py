@@ -14,6 +14,7 @@ class StoryTxn(msgspec.Struct, frozen=True):
         title: its operation in a few words.
         role: its part in the finding, such as ``missed the write``; may be empty.
         outcome: ``ok``, ``fail``, ``info`` or ``pending``.
+        is_of_client: False for a step of the nemesis, which has no link to the timeline.
     """
 
     op: int
@@ -25,6 +26,7 @@ class StoryTxn(msgspec.Struct, frozen=True):
     end_ns: int | None
     start_ts: int | None = None
     commit_ts: int | None = None
+    is_of_client: bool = True
 
     @property
     def timestamps(self) -> str:

@@ -39,7 +39,7 @@ def add_select(story: Story, anomaly: Anomaly, history: History, logs: NodeLogs 
     store, region = facts.node, facts.regions[0]
     position = history.position(anomaly.ops[0]) or 0
     call, end = history.op(position), history.op(int(history.pair[position]))
-    story.sentence = upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    story.sentence = upper_first(anomaly.text)
     story.store = store
     lines = [line for line in region_lines(logs, [region], end.time) if line.node == store]
     story.logs = lines[-_LINES:]

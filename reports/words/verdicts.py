@@ -321,7 +321,7 @@ def split_explanation(anomaly: Anomaly) -> tuple[str, str]:
 
     Without such sentences, return the whole text and an empty string.
     """
-    text = upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    text = upper_first(anomaly.text)
     whys = [edge.why for edge in anomaly.cycle]
     first, last = (text.find(whys[0]), text.rfind(whys[-1])) if whys else (-1, -1)
     if first < 0 or last < first:
