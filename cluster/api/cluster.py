@@ -170,7 +170,7 @@ class Cluster(Protocol):
         """Start the cluster and wait until it serves; then split its regions at these keys.
 
         ``on_step`` gets the name of each step that takes long, when it begins. Steps may be left out of a log, but
-        never a text that begins with ``warning:``.
+        never a ``WarningText``.
 
         Raises:
             EnvironmentFailure: the cluster cannot be reached, or does not start.

@@ -15,6 +15,7 @@ from quorumquake.cluster.connections.tunnels import knock
 from quorumquake.cluster.hosts.exits import Events, ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import Host, Order, ServerProfile, ServerState, Status
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.text import WarningText
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import KILLED, START_S, ServerExit
 from quorumquake.harness.system.aio import shield, until
@@ -220,7 +221,8 @@ class Servers:
                     f"{each.node} did not start within {START_S} s ({failed}); its last lines:\n{lines}"
                 )
             if before.get(each.node, 0) < each.failed_starts:
-                report(f"warning: {each.node} gave up while it started (exit code {each.exit_code}): starting it again")
+                problem = f"{each.node} gave up while it started (exit code {each.exit_code})"
+                report(WarningText(f"warning: {problem}: starting it again"))
 
     async def _diagnose_once(self, node: str) -> str:
         is_new = node not in self._diagnosed

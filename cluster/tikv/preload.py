@@ -26,7 +26,7 @@ from quorumquake.cluster.tikv.preload_room import PER_REPLICA, require_capacity,
 from quorumquake.cluster.tikv.settings.values import Table
 from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.text import WarningText, count, printable
 from quorumquake.harness.system.memory import amount
 
 ROW_BYTES: Final = 1000
@@ -124,9 +124,10 @@ class Preloader:
         await cluster.pd.look()
         leaders = ", ".join(sorted(f"{name} {census.leaders.get(store, 0)}" for store, name in names.items()))
         if census.lacking_leaders(len(names)):
-            on_step(f"warning: PD has not spread the leaders of the preloaded regions evenly: {leaders}")
+            on_step(WarningText(f"warning: PD has not spread the leaders of the preloaded regions evenly: {leaders}"))
         if score > 1:
-            on_step(f"warning: after the preload, a store has the slow score {score} of 100, so PD may evict it sooner")
+            problem = f"after the preload, a store has the slow score {score} of 100"
+            on_step(WarningText(f"warning: {problem}, so PD may evict it sooner"))
         self._forget_logs()
         data = f"{amount(self.preload.size)} in " if self.preload.size else ""
         cluster.facts["preload"] = f"{data}{count(census.regions, 'idle region' if data else 'empty region')}"

@@ -22,6 +22,7 @@ from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.text import WarningText
 from quorumquake.harness.history.kept_data import KeptData, read_kept_data
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
@@ -93,7 +94,7 @@ def _start_to_stay(cluster: DockerCluster) -> None:
 
 async def _up(cluster: DockerCluster) -> None:
     say_progress = paced_say()
-    await cluster.start([], lambda step: say_progress(f"{step} ..."))
+    await cluster.start([], lambda step: say_progress(step if isinstance(step, WarningText) else f"{step} ..."))
     await cluster.stop()
 
 

@@ -23,6 +23,12 @@ _NEEDED_JOINER: Final = f"[^ -~{_HIDDEN}][\u200c\u200d]"
 _UNSAFE: Final = re.compile(f"[{_HIDDEN}](?<!{_NEEDED_JOINER})|{CI_COMMAND}")
 
 
+class WarningText(str):
+    """A line of progress that reports a problem. A log may leave out other such lines, but never this one."""
+
+    __slots__ = ()
+
+
 def printable(value: Any, limit: int = _LIMIT) -> str:
     """Return a string, or any other value as JSON, in at most ``limit`` characters; unsafe ones become escapes."""
     text = value if isinstance(value, str) else _json(value)

@@ -56,7 +56,7 @@ class Announcer(Watcher):
 
     def step(self, what: str) -> None:
         """Announce a step, and pass it on."""
-        self._write(printable(what))
+        self._write(printable(str(what)))  # msgspec cannot encode a WarningText
         self._watcher.step(what)
 
     def observe(self, op: Op) -> None:

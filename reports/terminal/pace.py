@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
+from quorumquake.harness.core.text import WarningText
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.terminal.console import say
 
@@ -29,17 +30,12 @@ class Pace:
         self._last = machine_clock.monotonic()
 
 
-def is_warning(step: str) -> bool:
-    """Return whether a step of a cluster's start reports a problem, which must not get lost among the progress."""
-    return step.startswith("warning:")
-
-
 def paced_say() -> Callable[[str], None]:
     """Return ``say`` for lines of progress. Without a terminal it drops lines that come too soon, except warnings."""
     pace = Pace(0 if sys.stderr.isatty() else PLAIN_EVERY_S)
 
     def say_if_due(text: str) -> None:
-        if is_warning(text) or pace.is_due():
+        if isinstance(text, WarningText) or pace.is_due():
             say(text)
 
     return say_if_due

@@ -13,10 +13,10 @@ from rich.text import Text
 from quorumquake.harness.config.epoch_sizes import LONG_S
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import EPOCH, FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, REQUESTS, STORM, Op
-from quorumquake.harness.core.text import count, escaped, length, printable
+from quorumquake.harness.core.text import WarningText, count, escaped, length, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.system import machine_clock
-from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace, is_warning
+from quorumquake.reports.terminal.pace import PLAIN_EVERY_S, Pace
 
 _LIVE_EVERY: Final = 0.1  # seconds between two updates of the live line
 _PLAIN_LINES: Final = 20  # after so many plain lines, one a minute is enough for the log of a long run
@@ -110,7 +110,7 @@ class LiveLine(Watcher):
 
     def step(self, what: str) -> None:
         """Show the activity ``what`` on the progress line, until the next activity or an operation begins."""
-        if is_warning(what):
+        if isinstance(what, WarningText):
             self.say(what)
             return
         self._step = what

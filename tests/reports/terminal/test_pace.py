@@ -7,6 +7,7 @@ import pytest
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.text import WarningText
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.campaigns.live_runs import LiveRuns
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -68,5 +69,6 @@ def test_a_short_run_prints_no_progress():
 
 def test_a_warning_among_the_steps_is_never_dropped(capsys):
     for step in (LiveLine(SECOND).step, paced_say()):
-        step("warning: kv1 gave up")
+        step("warning: a step that only looks like one")
+        step(WarningText("warning: kv1 gave up"))
         assert capsys.readouterr().err == "warning: kv1 gave up\n"
