@@ -23,7 +23,6 @@ CRASH: Final = "server-crash"
 UNREADABLE: Final = "unreadable-data"
 _OF_DISKS: Final = kinds_where(lambda row: row.disk)
 _BAD_DISK: Final = kinds_where(lambda row: row.disk in ("hangs", "fills"))  # writes hang or fail
-_MACHINE_FULL: Final = "the machine has "  # begins the reason if the disk below a node's image is full
 _FAILED_WRITE: Final = re.compile(r"Input/output error|Read-?only ?file ?system", re.IGNORECASE)
 _LATE_NS: Final = 10 * SECOND  # a process ends only after its disk has let it go
 
@@ -159,7 +158,7 @@ class DiskExits:
         full = self._full.get(ended.node)
         if full is None or full.time > ended.time + _LATE_NS:
             return False
-        return full.reason.startswith(_MACHINE_FULL) or any(map(_FAILED_WRITE.search, ended.last_words))
+        return full.machine_is_full or any(map(_FAILED_WRITE.search, ended.last_words))
 
     def cannot_start(self, ended: ServerExit) -> bool:
         """Whether a server has lost its data: it served before a fault of its disk, and fails every start since.

@@ -97,8 +97,12 @@ class ServerDisks:
     async def overflows(self, origin_ns: int) -> list[ServerExit]:
         """Return an entry for each disk that was ever found full without a fault, with times since ``origin_ns``."""
         for node, disk in self._disks().items():
-            if node not in self._overflows and (reason := await disk.call(disk.why_full)):
-                self._overflows[node] = ServerExit(time.time_ns(), node, 0, "full", [reason])
+            if node in self._overflows:
+                continue
+            of_machine = await disk.call(disk.why_machine_is_full)
+            if reason := of_machine or await disk.call(disk.why_full):
+                full = ServerExit(time.time_ns(), node, 0, "full", [reason], machine_is_full=bool(of_machine))
+                self._overflows[node] = full
         return [replace(each, time=each.time - origin_ns) for each in self._overflows.values()]
 
     async def residue(self) -> list[str]:

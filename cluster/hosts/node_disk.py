@@ -185,13 +185,13 @@ class NodeDisk:
             has_room = await self.call(self.files.has_room)
             return Evidence(has_room, {"free_mb": (await self.call(self.files.space))[0] // MB})
 
-    def why_full(self) -> str:
-        """Return a message if this disk, or the machine's disk under it, is nearly full; else an empty string. Blocks.
+    def why_machine_is_full(self) -> str:
+        """Return a message if the machine's disk below this one is nearly full; else an empty string. Blocks."""
+        free = shutil.disk_usage(self.files.folder).free
+        return f"the machine has {free // MB} MB left for {self.files.image}" if free < _LEAST_FREE else ""
 
-        A disk that a fault has filled on purpose does not count.
-        """
-        if (free := shutil.disk_usage(self.files.folder).free) < _LEAST_FREE:
-            return f"the machine has {free // MB} MB left for {self.files.image}"
+    def why_full(self) -> str:
+        """Return a message if this disk is nearly full, unless a fault has filled it; else an empty string. Blocks."""
         with contextlib.suppress(NotOurDisk):
             free, size = self.files.space()
             if free < max(self.files.reserve(), _LEAST_FREE) and not self.files.is_filled():

@@ -28,12 +28,12 @@ class _Described(msgspec.Struct):
 
     Attributes:
         settings: lines of TOML by role; ``own_settings`` has those of single servers.
-        debug_info: its size, and whether it was ``kept`` or ``dropped``; empty if the image has none.
+        loads_debug_info: whether the stores' image has debug information, and they have kept it.
     """
 
     settings: dict[str, list[str]] = {}
     own_settings: list[str] = []
-    debug_info: str = ""
+    loads_debug_info: bool = False
 
 
 def other_scenarios(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
@@ -63,7 +63,7 @@ def other_settings(a: Sequence[RunFolder], b: Sequence[RunFolder]) -> list[str]:
 
 def other_debug_info(a: Sequence[RunFolder], b: Sequence[RunFolder]) -> list[str]:
     """Return a sentence if the stores of one side loaded debug information more often, which slows each restart."""
-    in_a, in_b = (sum(_described(folder).debug_info.endswith("kept") for folder in side) for side in (a, b))
+    in_a, in_b = (sum(_described(folder).loads_debug_info for folder in side) for side in (a, b))
     loaded = f"The stores loaded debug information in {in_a} of {count(len(a), 'run')} of A, and in {in_b} of {len(b)}"
     note = f"{loaded} of B. That slows each restart; give both sides --debug-info drop."
     return [] if in_a * len(b) == in_b * len(a) else [note]

@@ -15,8 +15,9 @@ from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Run
 from quorumquake.harness.features.client_library import ClientLibrary
 from quorumquake.harness.features.other_system import OtherSystem
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
+from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.reports.document.model import (
     Block,
     Code,

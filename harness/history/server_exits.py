@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
@@ -14,7 +13,6 @@ from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.panic_words import FATAL, TRACE, OwnWords, is_further_panic, own_words
-from quorumquake.harness.history.run_folder import read_json
 
 # A crash is a failure of the server itself: a panic, or a signal such as SIGSEGV. Anything else may have other reasons.
 # "unwatched" is no exit: the harness could not watch the servers from this time on, so a crash may be missing.
@@ -84,6 +82,7 @@ class ServerExit(msgspec.Struct):
         last_attempt: when the last of these starts began, like ``time``; None if that is not known.
         out_of_memory: whether the kernel killed it for lack of memory, without a panic before.
         replaced: whether the harness deleted its files before the start at ``restarted``.
+        machine_is_full: with the cause ``full``, whether that is the machine's disk below the node's image.
     """
 
     time: int
@@ -96,6 +95,7 @@ class ServerExit(msgspec.Struct):
     last_attempt: int | None = None
     out_of_memory: bool = False
     replaced: bool = False
+    machine_is_full: bool = False
 
     @staticmethod
     def unwatched(time: int, lines: list[str]) -> ServerExit:
@@ -261,12 +261,3 @@ def equal_failures(exits: Iterable[ServerExit]) -> list[list[ServerExit]]:
     for each in exits:
         groups.setdefault(each.likeness, []).append(each)
     return list(groups.values())
-
-
-def read_exits(path: Path) -> list[ServerExit] | None:
-    """Read the list of server processes that ended by themselves; None without the file, if none were watched.
-
-    Raises:
-        UsageError: the file is damaged. Ignoring it could hide a crash.
-    """
-    return read_json(path, list[ServerExit], "a list of server exits")

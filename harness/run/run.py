@@ -30,7 +30,6 @@ from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.feature.rare_hooks import SavesEvidence
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
-from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.records.live import announcements_folder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.announcement import CHECKING, Announcer
@@ -39,6 +38,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.harness.stored.records import record_sizes
 from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.harness.system.tuning import no_garbage_collection

@@ -27,7 +27,6 @@ from quorumquake.harness.feature.services import KeepsColdKeys, NeedsSettling, T
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.probes import PROBES, Begin, End, Subject
@@ -40,6 +39,7 @@ from quorumquake.harness.stalls.record import ProbeRecord
 from quorumquake.harness.stalls.steps import PATIENCE, settle
 from quorumquake.harness.stalls.surroundings import FaultWatch, KeyWatch, creates_cluster, show_live, watches
 from quorumquake.harness.stalls.watch import Watch
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.workloads.parts.registry import prefix_of
 lazy from quorumquake.cluster.sim.bugs.catalogue import BUGS

@@ -102,3 +102,13 @@ def stores_named_in(sentence: str) -> dict[str, Any] | None:
         without = upper_first(f"{answered[2]} returned {answered[3]}.")
         return {"stores": re.split(", | and ", answered[1]), "are_suspects": False, "sentence_without": without}
     return None
+
+
+def says_machine_is_full(reason: str) -> bool:
+    """Return whether a release up to 0.7.0 blames the machine's disk in this reason for a full disk."""
+    return reason.startswith("the machine has ")
+
+
+def says_debug_info_was_kept(fact: str) -> bool:
+    """Return whether the stores loaded their debug information, from that fact of a release up to 0.7.0."""
+    return fact.endswith("kept")

@@ -5,6 +5,7 @@ from typing import Any, Final
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.formats import Content, Format, Step
 from quorumquake.harness.stored.scenario import name_other_side
+from quorumquake.harness.stored.sentences import says_debug_info_was_kept
 
 
 def _move_mode_of_spec(spec: Content) -> None:
@@ -32,12 +33,20 @@ def _name_capabilities(spec: Content) -> None:
     spec["capabilities"] = [*(name for name, switch in switches.items() if spec.get(switch)), *of_workload]
 
 
+def _derive_loads_debug_info(spec: Content) -> None:
+    """Runs up to 0.7.0 say only in words whether their stores loaded debug information."""
+    match spec.get("description"):
+        case {"debug_info": str(fact)} as description:
+            description.setdefault("loads_debug_info", says_debug_info_was_kept(fact))
+
+
 SPEC_FILE: Final = Format(
     "the spec of a run",
     Step(1, _move_mode_of_spec),
     Step(2, _only_report, unless="only_reports"),
     Step(3, _name_other_sides, unless="keeps_targets"),
     Step(4, _name_capabilities, unless="capabilities"),
+    Step(5, _derive_loads_debug_info),
 )
 
 

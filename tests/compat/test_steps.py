@@ -19,6 +19,7 @@ from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.stored.drill import DRILL_FILE
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE, spec_content
@@ -53,6 +54,20 @@ def test_the_mode_of_the_bank_becomes_locks():
     spec, command = read_spec(folder), spec_content(folder)["command"]
     assert (spec.locks, "mode" in spec.workload_options) == ("mixed", False)
     assert ("--locks mixed" in command, "mode=" in command) == (True, False)
+
+
+@pytest.mark.parametrize(("choice", "loads"), [("kept", True), ("dropped", False)])
+def test_the_words_on_debug_information_become_a_field(choice, loads):
+    spec = stored("da7d94c7/panic/spec.json")
+    spec["description"]["debug_info"] = f"1.9 GB for each store, {choice}"
+    assert SPEC_FILE.upgrade(spec)["description"]["loads_debug_info"] is loads
+
+
+def test_the_words_on_a_full_machine_become_a_field(tmp_path):
+    reasons = ["the machine has 3 MB left for kv1.img", "3 of 900 MB are free, and the reserve is 100 MB"]
+    crash = stored("da7d94c7/panic/exits.json")[0]
+    (tmp_path / "exits.json").write_text(json.dumps([crash | {"cause": "full", "lines": [text]} for text in reasons]))
+    assert [entry.machine_is_full for entry in read_exits(tmp_path / "exits.json")] == [True, False]
 
 
 def test_an_older_run_only_reports_rules_and_leaks():

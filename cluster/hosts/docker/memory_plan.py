@@ -5,7 +5,7 @@ import contextlib
 import sys
 import threading
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.api import OnStep
 from quorumquake.cluster.hosts.docker.debug_images import ensure_derived_image, has_derived_image, inflated_size
@@ -82,7 +82,7 @@ class MemoryPlan:
         self._sizes: dict[str, int] = {}
         self._one_at_a_time = threading.Lock()
 
-    async def prepare(self, nodes: int, stores: Sequence[str], later: Sequence[str], on_step: OnStep) -> dict[str, str]:
+    async def prepare(self, nodes: int, stores: Sequence[str], later: Sequence[str], on_step: OnStep) -> dict[str, Any]:
         """Derive the stores' images if necessary, and refuse nodes that would not fit; return facts for the report.
 
         ``stores`` has the image of each store, and ``later`` those of an upgrade. All of them must exist.
@@ -96,7 +96,8 @@ class MemoryPlan:
         await asyncio.to_thread(self._require, need._replace(debug_info=0) if self._drops else need)
         if not need.debug_info:
             return {}
-        return {"debug_info": f"{amount(need.debug_info)} for each store, {'dropped' if self._drops else 'kept'}"}
+        fact = f"{amount(need.debug_info)} for each store, {'dropped' if self._drops else 'kept'}"
+        return {"debug_info": fact, "loads_debug_info": not self._drops}
 
     def image_to_run(self, image: str) -> str:
         """Return the image for the container of a store: the given one, or the one that is derived from it. Blocks."""

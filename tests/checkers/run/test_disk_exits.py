@@ -160,7 +160,7 @@ def test_a_disk_that_fills_by_itself_makes_the_run_unknown_but_hides_no_other_pa
 
 
 def test_no_server_has_to_survive_a_full_disk_below_its_image():
-    full = ServerExit(14 * SECOND, "kv1", 0, "full", ["the machine has 3 MB left for kv1.img"])
+    full = ServerExit(14 * SECOND, "kv1", 0, "full", ["3 MB are left for kv1.img"], machine_is_full=True)
     assert judged("power-loss", full, ended(DEFECT)).valid == "unknown"
     assert judged("power-loss", full, ended(DEFECT, node="kv2")).valid is False
 

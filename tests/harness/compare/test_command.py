@@ -121,10 +121,10 @@ def test_other_scenarios_and_settings_are_named(compare, sets, tmp_path):
 
 
 def test_debug_information_that_only_one_side_loaded_is_named(compare, sets, tmp_path):
-    for name, choice in (("old", "dropped"), ("same", "kept")):
+    for name, choice in (("old", False), ("same", True)):
         for file in shutil.copytree(sets / name, tmp_path / name, symlinks=True).glob("bank/2*/spec.json"):
             spec = json.loads(file.read_text())
-            spec["description"]["debug_info"] = f"1.9 GB for each store, {choice}"
+            spec["description"]["loads_debug_info"] = choice
             file.write_text(json.dumps(spec))
     (note,) = json.loads(compare(tmp_path / "old", tmp_path / "same", "--format", "json")[1])["notes"]
     assert re.search(r"debug information .*0 of 7 .*7 of 7", note)

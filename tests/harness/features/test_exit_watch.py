@@ -10,7 +10,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features import exits as exit_watch
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import ServerExit, read_exits
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.stored.exits import read_exits
 from tests.harness.features.alone import alone, during_run
 
 CRASH = ServerExit(5, "kv1", 1, "crash", ["panic"])

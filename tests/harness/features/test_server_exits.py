@@ -17,12 +17,13 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.server_exits import ServerExit, read_exits
+from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import check_of, judge_run
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.reports.run.html import write_report
 from quorumquake.reports.statistics.overview import overview
 from tests.reports import made

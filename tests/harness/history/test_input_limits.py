@@ -23,9 +23,9 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers.edn_spelling import respell
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
-from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.workloads.parts.http_mapping import read_mapping
 from tests.support.properties import examples
 

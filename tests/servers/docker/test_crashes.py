@@ -8,7 +8,7 @@ import pytest
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.stored.exits import read_exits
 from tests.support.docker.shell import QUICK, SMALLEST, wait_until
 
 pytestmark = pytest.mark.long

@@ -11,8 +11,8 @@ from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.explore.rounds.tally import RoundsTally
-from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.harness.stored.searches import TALLY
 from tests.support.beds import DASK
 from tests.support.dask_cluster import dask_cluster

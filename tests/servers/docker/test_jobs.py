@@ -11,8 +11,8 @@ import pytest
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.records.crowding import MACHINE, OFF
+from quorumquake.harness.stored.exits import read_exits
 from quorumquake.harness.system.cores import allowed_cores
 from tests.support.docker.shell import SMALLEST, SUBNET, cleaning, subnets, wait_until
 

@@ -12,7 +12,7 @@ import pytest
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.stored.exits import read_exits
 from tests.support.hosts.bed import wait_for
 from tests.support.hosts.fixtures import verified_kinds
 from tests.support.standin.certificates import Authority, security_table
