@@ -44,6 +44,7 @@ class InventoryServers(Servers):
         self._file = file
         self._folder = folder
         self._leases: dict[str, Lease] = {}  # of own faults
+        self._lapses: dict[str, str] = {}  # by node: the warning if the lease of its last fault had ended early
 
     def _new_events(self, _since: int, _until: int) -> list[ServerEvent]:
         found = [host.events.popleft() for host in self._hosts.values() for _ in range(len(host.events))]
@@ -65,7 +66,7 @@ class InventoryServers(Servers):
 
     async def _released(self, node: str, held: str, undo: Callable[[str], Awaitable[Evidence]]) -> Evidence:
         evidence = await undo(node)
-        lapse = await self[node].alone(self._hosts[node].release)
+        lapse = self._lapses[node] = await self[node].alone(self._hosts[node].release)
         found = evidence.measured["before"]["state"]
         if lapse or found != held:
             evidence.measured[ERROR_IN_FORCE] = lapse or f"{node} was {found} before the fault had ended"

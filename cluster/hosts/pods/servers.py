@@ -86,10 +86,8 @@ class PodServers(InventoryServers):
         host = self._pod_host(node)
         began = time.monotonic()
         while not self.given_up:
-            runs = (await self[node].state()).status == "running" and "deletionTimestamp" not in host.pod.raw[
-                "metadata"
-            ]
-            if runs and await self[node].answers():
+            runs = (await self[node].state()).status == "running"
+            if runs and "deletionTimestamp" not in host.pod.raw["metadata"] and await self[node].answers():
                 self._stops.end(node)
                 waited = {"answered_after_ms": round((time.monotonic() - began) * 1000)}
                 return Evidence(True, {"address": host.address, "restarts": host.pod.status["restartCount"], **waited})
@@ -119,7 +117,7 @@ class PodServers(InventoryServers):
             await self[node].state()
         if not host.probe_restarts:
             return evidence
-        if "lease" not in evidence.measured.get(ERROR_IN_FORCE, ""):
+        if not self._lapses[node]:
             evidence.measured.pop(ERROR_IN_FORCE, None)
         back = await self.start(node)
         return Evidence(back.verified, evidence.measured | back.measured | {"restarted_by": "its liveness probe"})
