@@ -15,7 +15,7 @@ import docker.errors
 import docker.types
 
 from quorumquake.cluster.hosts.docker import agent
-from quorumquake.cluster.hosts.docker.engine import HELPER_PART, PART, Engine, remove_container
+from quorumquake.cluster.hosts.docker.engine import HELPER_PART, PART, Engine, fixed_address, remove_container
 from quorumquake.cluster.hosts.docker.images import ensure_helper_image
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -134,16 +134,14 @@ class AgentContainer:
             return connection
 
     def _description(self) -> dict[str, Any]:
-        api = self._engine.api
-        endpoints = {self._network: api.create_endpoint_config(ipv4_address=self._address)}
         return {
             "image": ensure_helper_image(self._engine),
             "name": self._name,
             "entrypoint": ["python3", "-I", "-S", "-c", inspect.getsource(agent)],
             "labels": {**self._labels, PART: HELPER_PART},
             "stdin_open": True,  # without ``detach``, the engine closes it with our connection
-            "networking_config": api.create_networking_config(endpoints) if self._address else None,
-            "host_config": api.create_host_config(
+            "networking_config": fixed_address(self._engine, self._network, self._address) if self._address else None,
+            "host_config": self._engine.api.create_host_config(
                 network_mode=self._network,
                 auto_remove=True,
                 tmpfs={"/run": ""},  # for the lock of iptables

@@ -9,6 +9,7 @@ from typing import Any, Final
 import docker
 import docker.constants
 import docker.errors
+import docker.types
 import requests
 
 from quorumquake.cluster.connections.tunnels import proxy_variables
@@ -119,6 +120,13 @@ def _connect() -> docker.APIClient:
 
     with direct(docker.constants.MINIMUM_DOCKER_API_VERSION) as api:
         return direct(api.version(api_version=False)["ApiVersion"])
+
+
+def fixed_address(engine: Engine, network: str, address: str) -> docker.types.NetworkingConfig:
+    """Return the ``networking_config`` that gives a new container this address in a network."""
+    config = docker.types.NetworkingConfig()  # its stubs ask for one endpoint, but the engine needs them by network
+    config["EndpointsConfig"] = {network: engine.api.create_endpoint_config(ipv4_address=address)}
+    return config
 
 
 def remove_container(engine: Engine, container: str) -> None:

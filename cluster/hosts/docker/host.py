@@ -24,6 +24,7 @@ from quorumquake.cluster.hosts.docker.engine import (
     ROLE,
     SERVER_PART,
     Engine,
+    fixed_address,
     remove_container,
 )
 from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
@@ -177,14 +178,13 @@ class DockerHost:
 
     def _create_network(self) -> None:
         api = self._engine.api
-        endpoint = api.create_endpoint_config(ipv4_address=self.address)
         api.create_container(
             PAUSE_IMAGE,
             name=self._pause,
             entrypoint=[PAUSE_PROGRAM],
             hostname=self.name,
             labels=self._labels(NETWORK_PART),
-            networking_config=api.create_networking_config({f"qq-{self._cluster}": endpoint}),
+            networking_config=fixed_address(self._engine, f"qq-{self._cluster}", self.address),
             host_config=api.create_host_config(),
         )
         api.start(self._pause)

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import docker.errors
-from docker.types import Mount
+from docker.types import LogConfig, Mount
 
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
@@ -233,7 +233,7 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
             cap_drop=["ALL"],
             cap_add=["NET_ADMIN", "NET_RAW"] if job.controls == "network" else ["DAC_OVERRIDE"],
             security_opt=["no-new-privileges", "label=disable"],
-            log_config={"Type": "json-file"},
+            log_config=LogConfig(type="json-file"),
         )
         try:
             api.create_container(

@@ -203,14 +203,12 @@ def rights_text(namespace: str, needs: Collection[str]) -> str:
 
     subject = f'subjects: [{{kind: ServiceAccount, name: {NAME}, namespace: "{namespace}"}}]'
     role = f"roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: Role, name: {NAME}}}"
-    return "---\n".join(
-        [
-            "# The account of the Job, and its rights.\n" + document("ServiceAccount", NAME),
-            document("Role", NAME, *_rules(rights_of_job(needs))),
-            document("RoleBinding", NAME, subject, role),
-            "# The rights of the people who start runs.\n" + document("Role", STARTER, *_rules(TO_START)),
-        ]
-    )
+    return "---\n".join([
+        "# The account of the Job, and its rights.\n" + document("ServiceAccount", NAME),
+        document("Role", NAME, *_rules(rights_of_job(needs))),
+        document("RoleBinding", NAME, subject, role),
+        "# The rights of the people who start runs.\n" + document("Role", STARTER, *_rules(TO_START)),
+    ])
 
 
 def _rules(rights: Iterable[Right]) -> list[str]:

@@ -219,9 +219,12 @@ def _write_image(path, name, config, files):
     machine = "amd64" if platform.machine() == "x86_64" else "arm64"
     parts = {
         "layer.tar": layer.getvalue(),
-        "config.json": json.dumps(
-            {"architecture": machine, "os": "linux", "config": config, "rootfs": layers}
-        ).encode(),
+        "config.json": json.dumps({
+            "architecture": machine,
+            "os": "linux",
+            "config": config,
+            "rootfs": layers,
+        }).encode(),
         "manifest.json": json.dumps([{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]).encode(),
     }
     with tarfile.open(path, "w") as tar:
