@@ -23,7 +23,11 @@ _FUNCTION: Final = struct.Struct("<QIQQ")  # the hash of its name, the size of i
 _RECORD: Final = struct.Struct("<QQq")  # the same two hashes, and the distance to its counters; more fields follow
 _RAW_HEADER: Final = struct.Struct("<8sI4x8xQQQ")  # magic, version, records, padding after them, counters
 _RAW_MAGIC: Final = b"\x81rforpl\xff"
-_EXTRA_NUMBERS: Final = {4: 2, 5: 2, 6: 5}  # by the kind of a region: those of branches and conditions have more
+_EXTRA_NUMBERS: Final = frozendict({
+    4: 2,
+    5: 2,
+    6: 5,
+})  # by the kind of a region: those of branches and conditions have more
 _GAP: Final = 1 << 31
 
 Sum = dict[int, int]  # a count: the factor of each counter that it needs

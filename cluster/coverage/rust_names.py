@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 _DIGITS: Final = string.digits + string.ascii_lowercase + string.ascii_uppercase
 _LENGTH: Final = re.compile(r"u?(0|[1-9]\d*)_?")
 _BASIC_NAMES: Final = "i8 i16 i32 i64 i128 isize f32 f64 u8 u16 u32 u64 u128 usize bool char str () ... ! _"
-_BASIC: Final = dict(zip("aslxnifdhtmyojbceuvzp", _BASIC_NAMES.split(), strict=True))
+_BASIC: Final = frozendict(zip("aslxnifdhtmyojbceuvzp", _BASIC_NAMES.split(), strict=True))
 
 
 class RustName(NamedTuple):

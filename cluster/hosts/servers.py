@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api import Evidence
@@ -36,13 +36,13 @@ STATE_S: Final = 10.0  # for a server to reach the state that it should have
 OTHERS_S: Final = 10.0  # for the other servers to get ready before one starts
 
 # For each order the states in which it is given, and the state that follows.
-_ORDERS: Final[dict[Order, tuple[tuple[Status, ...], Status]]] = {
+_ORDERS: Final[Mapping[Order, tuple[tuple[Status, ...], Status]]] = frozendict({
     "start": (("dead",), "running"),
     "stop": (("running", "paused"), "dead"),
     "kill": (("running", "paused"), "dead"),
     "pause": (("running",), "paused"),
     "resume": (("paused",), "running"),
-}
+})
 
 
 class Servers:

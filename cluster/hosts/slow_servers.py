@@ -47,10 +47,10 @@ class _Sort(NamedTuple):
     residue: str
 
 
-_SORTS: Final = {
+_SORTS: Final = frozendict({
     DELAY_SYNCS: _Sort(SyncDelay, why_no_sync_delay, "delay_ms", "each sync of {node} takes {amount} ms longer"),
     LIMIT_CPU: _Sort(CpuLimit, why_no_cpu_limit, "percent", "{node} gets only {amount} % of a core"),
-}
+})
 
 
 class SlowServers:

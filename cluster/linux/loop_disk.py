@@ -6,6 +6,7 @@ is the machine's own. So every change goes through ``LoopDisk.require_ours``, on
 
 import contextlib
 import errno
+import fcntl
 import os
 import secrets
 import shutil
@@ -99,8 +100,6 @@ class LoopDisk:
             yield descriptor
 
     def _control(self, request: int, argument: bytes | int = 0) -> None:
-        import fcntl  # noqa: PLC0415 (Windows lacks it)
-
         with self.opened() as root:
             fcntl.ioctl(root, request, argument)
 

@@ -22,7 +22,7 @@ OUT: Final = "QUORUMQUAKE-OUT"
 ALWAYS: Final = 1_000_000  # ppm
 
 # Packets on the loopback device never left the node.
-_JUMPS: Final = {IN: f"INPUT ! -i lo -j {IN}", OUT: f"OUTPUT ! -o lo -j {OUT}"}
+_JUMPS: Final = frozendict({IN: f"INPUT ! -i lo -j {IN}", OUT: f"OUTPUT ! -o lo -j {OUT}"})
 
 
 class Rule(msgspec.Struct, frozen=True):

@@ -22,13 +22,13 @@ from quorumquake.cluster.linux.process import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 # The package of a program on Debian, and on RHEL.
-PACKAGES: Final = {
+PACKAGES: Final = frozendict({
     "iptables-restore": ("iptables", "iptables"),
     "iptables-save": ("iptables", "iptables"),
     "tc": ("iproute2", "iproute-tc"),
     "ip": ("iproute2", "iproute"),
     "nsenter": ("util-linux", "util-linux"),
-}
+})
 
 _CLONE_NEWNET: Final = 0x40000000
 _PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"  # a user's PATH may lack sbin

@@ -20,7 +20,7 @@ _SORTING: Final = (
     (*_QDISC, "handle", "1:", "htb"),
     ("tc", "filter", "add", "dev", "lo", "parent", "1:", "protocol", "ip", "u32", "match", "ip", "dst", "127.0.0.2"),
 )
-_NEEDED: Final[Mapping[str, tuple[Sequence[Sequence[str]], str]]] = {
+_NEEDED: Final[Mapping[str, tuple[Sequence[Sequence[str]], str]]] = frozendict({
     "partition": (_CUTS, ""),
     "loss": ((*_CUTS, (*_DROP, "-m", "statistic", "--mode", "random", "--probability", "0.5")), ""),
     "delay": (_NETEM, "netem"),
@@ -29,7 +29,7 @@ _NEEDED: Final[Mapping[str, tuple[Sequence[Sequence[str]], str]]] = {
     "rate": ((_TBF,), "tbf"),
     LINK_RATE: ((_TBF, *_SORTING), "tbf, htb or u32"),
     QUEUED_DELAY: ((("iptables", "-t", "mangle", "-A", "INPUT", "-j", "NFQUEUE", "--queue-bypass"),), "NFQUEUE"),
-}
+})
 
 
 def try_capabilities(nodes: Callable[[], Sequence[Machine]], try_commands: TryCommands | None) -> dict[str, Capability]:

@@ -22,7 +22,7 @@ from quorumquake.harness.records.diffs import Diff
 
 # The file lies beside the data, where no fault of a disk reaches it. With %c the counters live in the file, so they
 # survive a kill; with %m a restart adds to them.
-_VARIABLES: Final = {"LLVM_PROFILE_FILE": f"{FOLDER}/counters-%m%c.profraw"}
+_VARIABLES: Final = frozendict({"LLVM_PROFILE_FILE": f"{FOLDER}/counters-%m%c.profraw"})
 
 _round: ContextVar[tuple[ChangedCode, LineCounts] | None] = ContextVar("round", default=None)
 

@@ -22,8 +22,14 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 _MOUNT_POINT: Final = "/backups"  # in a store's container
 _LINK: Final = f"{_MOUNT_POINT}/own/storage"
 # Where the link leads, and the error that a new file then gets. Unlike permissions, these stop root too.
-_TARGETS: Final = {"": ("../files", 0), "unwritable": ("plain-file", errno.ENOTDIR), "full": ("../full", errno.ENOSPC)}
-_FULL: Final = {f"{_MOUNT_POINT}/full": "size=4k,nr_inodes=1,mode=777"}  # a tmpfs whose only inode is its root
+_TARGETS: Final = frozendict({
+    "": ("../files", 0),
+    "unwritable": ("plain-file", errno.ENOTDIR),
+    "full": ("../full", errno.ENOSPC),
+})
+_FULL: Final = frozendict({
+    f"{_MOUNT_POINT}/full": "size=4k,nr_inodes=1,mode=777"
+})  # a tmpfs whose only inode is its root
 
 
 class SharedBackupFolder:
@@ -74,7 +80,7 @@ class SharedBackupFolder:
         return [
             Mount(f"{_MOUNT_POINT}/own", str(own), "bind"),
             Mount(f"{_MOUNT_POINT}/files", str(self.paths.here), "bind"),
-        ], _FULL
+        ], dict(_FULL)
 
     def _redirect(self, node: str, how: str) -> None:
         link = self._folder / node / "next"

@@ -36,10 +36,10 @@ from quorumquake.cluster.linux.netns import NetworkNamespace, is_privileged
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 
-_LOG_OPTIONS: Final = {"max-size": "500m", "max-file": "2"}
+_LOG_OPTIONS: Final = frozendict({"max-size": "500m", "max-file": "2"})
 _LOG_LINES: Final = 200_000
 # An image may set a proxy itself, and Podman passes on its own. The servers would then not reach each other.
-_NO_PROXY: Final = {spelling: "" for name in PROXY_VARIABLES for spelling in (name, name.lower())}
+_NO_PROXY: Final = frozendict({spelling: "" for name in PROXY_VARIABLES for spelling in (name, name.lower())})
 
 
 class HostSpec(msgspec.Struct, frozen=True):
@@ -213,7 +213,7 @@ class DockerHost:
             host_config=api.create_host_config(
                 network_mode=f"container:{self._pause}",
                 init=False,  # an engine may add one by default, and faults would then hit it instead of the server
-                log_config=docker.types.LogConfig(type="json-file", config=_LOG_OPTIONS),
+                log_config=docker.types.LogConfig(type="json-file", config=dict(_LOG_OPTIONS)),
                 volumes_from=[predecessor] if predecessor else None,
                 mounts=mounts or None,
                 tmpfs=tmpfs or None,

@@ -30,13 +30,13 @@ PAUSE_PROGRAM: Final = "/pause"
 
 # For each architecture the number of the machine (ELF's e_machine) and the code: an endless loop around pause(). As
 # process 1 the program has no default signal handlers, so only SIGKILL ends it.
-_CODE: Final = {
+_CODE: Final = frozendict({
     # again: mov eax, 34; syscall; jmp again
     "x86_64": (62, bytes.fromhex("b8220000000f05ebf7")),
     # again: mov x0, 0; mov x1, 0; mov x2, 0; mov x3, 0; mov x8, 73 (ppoll); svc 0; b again
     "aarch64": (183, bytes.fromhex("000080d2010080d2020080d2030080d2280980d2010000d4faffff17")),
-}
-_ALIASES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
+})
+_ALIASES: Final = frozendict({"amd64": "x86_64", "arm64": "aarch64"})
 _LOAD_ADDRESS: Final = 0x400000
 _HEADERS: Final = 64 + 56
 

@@ -38,7 +38,7 @@ _CLOCK_READINGS: Final = 10
 # The engine keeps this file of each container in its own folder.
 _MEASURE: Final = "import shutil; disk = shutil.disk_usage('/etc/hostname'); print(disk.free, disk.total)"
 _NO_FREEZER: Final = Capability(False, "rootless Docker freezes containers only with cgroup v2 and systemd")
-_NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, LINK_RATE, *ASPECTS}
+_NEED_THIS_MACHINE: Final = frozenset({"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, LINK_RATE, *ASPECTS})
 
 _REQUEST: Final = re.compile(rb"(?:(CONNECT) |[A-Z]+ http://)([\d.]+):(\d{1,5})[ /]")
 _OPEN_FILES: Final = 10_000  # each client has some 20 connections, and macOS begins with a limit of 256

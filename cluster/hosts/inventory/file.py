@@ -68,8 +68,8 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
 
     cluster_id: int = 0
     majority: bool = False
-    nodes: Mapping[str, NodeEntry] = {}
-    faults: Mapping[str, OwnFault] = {}
+    nodes: Mapping[str, NodeEntry] = frozendict()
+    faults: Mapping[str, OwnFault] = frozendict()
 
     def names(self) -> list[tuple[str, str]]:
         """Return (host name, address) for each node that PD lists under a host name instead of its address."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.hosts.host import ServerProfile
-from quorumquake.cluster.hosts.inventory.file import DOCKER, HostsFile, NodeEntry
+from quorumquake.cluster.hosts.inventory.file import DOCKER, HostsFile
 from quorumquake.cluster.hosts.inventory.lease import LEASE_S, JobExists, Lease, LeasedJob
 from quorumquake.cluster.hosts.inventory.network import PortNetworks, has_rules, remove_rules, why_no_network_faults
 from quorumquake.cluster.hosts.inventory.node import InventoryHost
@@ -18,6 +18,7 @@ from quorumquake.cluster.hosts.inventory.systemd import SystemdHost
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of
+lazy from quorumquake.cluster.hosts.inventory.container import ContainerHost
 
 OF_SERVERS: Final = ("kill", "stop", "pause")
 OF_NETWORKS: Final = ("partition", "degrade")
@@ -42,7 +43,7 @@ class Inventory:
         self.path = path
         connection = functools.cache(Ssh)
         self.hosts = hosts or {
-            name: _container(name, node) if node.reach == DOCKER else SystemdHost(name, node, connection(node.reach))
+            name: ContainerHost(name, node) if node.reach == DOCKER else SystemdHost(name, node, connection(node.reach))
             for name, node in file.nodes.items()
         }
         self.servers = servers(self.hosts, profile or ServerProfile(), file, path.resolve().parent)
@@ -175,9 +176,3 @@ class Inventory:
         reserved, self._reserved = self._reserved, {}
         await asyncio.gather(*(lease.end() for lease in reserved.values()), return_exceptions=True)
         await asyncio.gather(*(host.close() for host in self.hosts.values()), return_exceptions=True)
-
-
-def _container(name: str, node: NodeEntry) -> InventoryHost:
-    from quorumquake.cluster.hosts.inventory.container import ContainerHost  # noqa: PLC0415 (slow)
-
-    return ContainerHost(name, node)

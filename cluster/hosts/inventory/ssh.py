@@ -5,15 +5,14 @@ import contextlib
 import re
 import shlex
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import asyncssh  # an extra; ``_open`` reports if it is missing
 
 from quorumquake.cluster.hosts.inventory.file import SSH_URL
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.install_hint import install_hint
-
-if TYPE_CHECKING:
-    from asyncssh import SSHClientConnection
 
 CONNECT_S: Final = 15.0
 COMMAND_S: Final = 15.0
@@ -25,7 +24,7 @@ class Ssh:
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self._connection: SSHClientConnection | None = None
+        self._connection: asyncssh.SSHClientConnection | None = None
         self._connecting = asyncio.Lock()
         self._sessions = asyncio.Semaphore(_SESSIONS)
 
@@ -36,8 +35,6 @@ class Ssh:
             EnvironmentFailure: there is no connection, or the program does not end in time.
         """
         connection = await self._connect()
-        import asyncssh  # noqa: PLC0415 (optional)
-
         try:
             async with self._sessions, asyncio.timeout(limit_s):
                 given: dict[str, Any] = {"input": stdin} if stdin else {"stdin": asyncssh.DEVNULL}
@@ -53,13 +50,13 @@ class Ssh:
         self._drop(connection)
         raise EnvironmentFailure(f"a command on {self.url} fails: {why}")
 
-    async def _connect(self) -> SSHClientConnection:
+    async def _connect(self) -> asyncssh.SSHClientConnection:
         async with self._connecting:
             if self._connection is None or self._connection.is_closed():
                 self._connection = await _open(self.url)
             return self._connection
 
-    def _drop(self, connection: SSHClientConnection) -> None:
+    def _drop(self, connection: asyncssh.SSHClientConnection) -> None:
         connection.abort()
         if self._connection is connection:
             self._connection = None
@@ -83,8 +80,6 @@ def _accepts_any_key(url: str, jumps: int = 5) -> bool:
 
     ``jumps`` limits the depth of the search through jump hosts.
     """
-    import asyncssh  # noqa: PLC0415 (optional)
-
     if not jumps or (parts := SSH_URL.fullmatch(url)) is None:
         return False
     options = asyncssh.SSHClientConnectionOptions(**_place(parts))
@@ -92,7 +87,7 @@ def _accepts_any_key(url: str, jumps: int = 5) -> bool:
     return options.known_hosts is None or any(_accepts_any_key(f"ssh://{hop}", jumps - 1) for hop in hops)
 
 
-async def _open(url: str) -> SSHClientConnection:
+async def _open(url: str) -> asyncssh.SSHClientConnection:
     try:
         import asyncssh  # noqa: PLC0415 (optional)
     except ImportError:

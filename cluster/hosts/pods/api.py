@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError
 from quorumquake.harness.system.install_hint import install_hint
 
 REQUEST_S: Final = 20.0
-_VERSIONS: Final = {"jobs": "batch/v1", "selfsubjectaccessreviews": "authorization.k8s.io/v1"}
+_VERSIONS: Final = frozendict({"jobs": "batch/v1", "selfsubjectaccessreviews": "authorization.k8s.io/v1"})
 
 # The kubelet waits 0, 10, 20, 40 ... 300 s before it restarts a container, and begins anew after 10 minutes.
 QUICK_RESTARTS: Final = 3

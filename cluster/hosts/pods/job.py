@@ -8,7 +8,7 @@ import contextlib
 import hashlib
 import json
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Final
 
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod, Refusal
@@ -34,13 +34,13 @@ _EXEC: Final = (("create", "pods/exec"), ("get", "pods/exec"))  # a WebSocket be
 _WATCH: Final = (("list", "pods"), ("get", "pods/log"), ("list", "events"))
 _NETWORK: Final = (("patch", "pods/ephemeralcontainers"), *_EXEC)
 TO_START: Final = (("create", "jobs"), ("get", "jobs"), ("delete", "jobs"), *_WATCH, *_EXEC)
-_OF_FAULTS: Final[dict[str, tuple[Right, ...]]] = {
+_OF_FAULTS: Final[Mapping[str, tuple[Right, ...]]] = frozendict({
     "partition": _NETWORK,
     "degrade": _NETWORK,
     "pause": (("create", "pods"), *_EXEC),
     "kill": (("create", "pods"), ("delete", "pods"), *_EXEC),
     "stop": (("delete", "pods"),),
-}
+})
 
 
 class RunJob:

@@ -38,7 +38,7 @@ class TimedCall(NamedTuple):
 SYS_FUTEX: Final = 202
 _ABSOLUTE: Final = Condition(1, 1, 1)  # TIMER_ABSTIME
 _FUTEX_WAIT_BITSET: Final = Condition(2, 0x7F, 9)
-CALLS: Final = {
+CALLS: Final = frozendict({
     "syscall": TimedCall(4, 0, Condition(0, 0xFFFF_FFFF, SYS_FUTEX), _FUTEX_WAIT_BITSET),  # Rust and Abseil wait so
     "clock_nanosleep": TimedCall(2, 0, _ABSOLUTE),
     "timerfd_settime": TimedCall(2, 16, _ABSOLUTE),
@@ -55,7 +55,7 @@ CALLS: Final = {
     "pthread_clockjoin_np": TimedCall(3),
     "sem_timedwait": TimedCall(1),
     "sem_clockwait": TimedCall(2),
-}
+})
 
 MARK: Final = b"qqwaits1"
 LEAST_WALL_S: Final = 500_000_000  # a lower deadline refers to a monotonic clock

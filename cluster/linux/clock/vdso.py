@@ -147,7 +147,7 @@ WALL_CLOCKS: Final = (REALTIME, 5, 11)  # CLOCK_REALTIME, _REALTIME_COARSE, _TAI
 MONOTONIC_CLOCKS: Final = (MONOTONIC, 4, 6, 7)  # CLOCK_MONOTONIC, _MONOTONIC_RAW, _MONOTONIC_COARSE, _BOOTTIME
 CLOCKS: Final = (*WALL_CLOCKS, *MONOTONIC_CLOCKS)
 ROWS: Final = 12  # one for each number of a clock, including the clocks of CPU time, which never change
-FINE: Final = {5: REALTIME, 6: MONOTONIC}  # a coarse clock shows what its fine one showed at the last tick
+FINE: Final = frozendict({5: REALTIME, 6: MONOTONIC})  # a coarse clock shows what its fine one showed at the last tick
 
 LARGEST_PPM: Final = 500_000
 RETURN_PPM: Final = 20_000
@@ -381,13 +381,13 @@ cc                      int3
 """
 
 _BYTES_WIDTH = 21  # of the left column
-LISTING: Final = {
+LISTING: Final = frozendict({
     CLOCK_GETTIME: _CLOCK_GETTIME,
     ENTRIES[1]: _GETTIMEOFDAY,
     ENTRIES[2]: _TIME,
     "probe": _PROBE,
     "system_call": _SYSTEM_CALL,
-}
+})
 
 
 def _code(listing: str) -> bytes:
@@ -397,7 +397,7 @@ def _code(listing: str) -> bytes:
 _CODES: Final = [_code(listing) for listing in LISTING.values()]
 _CODE: Final = b"".join(_CODES)
 # Where each function begins in the patch.
-OFFSETS: Final = dict(zip((*LISTING, "end"), accumulate(map(len, _CODES), initial=CODE_AT), strict=True))
+OFFSETS: Final = frozendict(zip((*LISTING, "end"), accumulate(map(len, _CODES), initial=CODE_AT), strict=True))
 PATCH_SIZE: Final = OFFSETS["end"]
 
 

@@ -26,7 +26,7 @@ from quorumquake.harness.system.go_program import (
 from quorumquake.harness.system.install_hint import install_hint
 
 _OFFLINE: Final = re.compile(r"dial tcp|lookup |proxyconnect|GOPROXY|disabled by|i/o timeout|40\d |50\d |TLS handshake")
-_NO_DOWNLOAD: Final = {"GOPROXY": "off", "GONOPROXY": "none"}
+_NO_DOWNLOAD: Final = frozendict({"GOPROXY": "off", "GONOPROXY": "none"})
 
 
 def build_program(say: Say = lambda _: None) -> Path:
@@ -153,7 +153,7 @@ def _wanted_module(errors: str) -> str:
 
 def compile_program(go: str, sources: Path, target: Path, **platform_: str) -> None:
     """Compile a module, for another platform if ``GOOS`` and ``GOARCH`` say so. Raises EnvironmentFailure."""
-    done = run_build(go, sources, target, platform_ | _NO_DOWNLOAD)
+    done = run_build(go, sources, target, {**platform_, **_NO_DOWNLOAD})
     if done.returncode:
         # One module goes first: behind a firewall that drops packets, a build waits for the timeout of each module.
         if module := _wanted_module(done.stderr):

@@ -32,7 +32,7 @@ TIMESTAMP: Final = "timestamp"
 CLOSE: Final = "close"
 RAW: Final = "raw-"  # the prefix of the operations on raw keys, such as `raw-get`
 
-ERRORS: Final = {
+ERRORS: Final = frozendict({
     each.word: each
     for each in (
         errors.Aborted,
@@ -46,7 +46,7 @@ ERRORS: Final = {
         errors.Undetermined,
         errors.WriteConflict,
     )
-}
+})
 
 _POINT_READS: Final = frozenset((GET, BATCH_GET, RAW + GET, RAW + BATCH_GET))
 _SCANS: Final = frozenset((SCAN, SCAN_REVERSE, RAW + SCAN))
