@@ -120,9 +120,8 @@ class _Helper:
         api, call = engine.api, engine.call_blocking
         try:
             with contextlib.ExitStack() as stack:
-                self._id = call(api.create_container, **_description(engine, call(api.inspect_container, container)))[
-                    "Id"
-                ]
+                description = _description(engine, call(api.inspect_container, container))
+                self._id = call(api.create_container, **description)["Id"]
                 stack.callback(call, remove_container, engine, self._id)
                 connection: Any = call(
                     api.attach_socket, self._id, dict.fromkeys(("stdin", "stdout", "stderr", "stream"), 1)

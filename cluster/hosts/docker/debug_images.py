@@ -13,7 +13,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
-from typing import IO, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 import docker.errors
 
@@ -101,16 +101,11 @@ def files_written_by(image: str, command: Sequence[str], variables: Mapping[str,
         EnvironmentFailure: it does not start, or does not end.
     """
     with _failing_as(f"{command[0]} of {image} does not run"), _patient_engine() as engine:
-        name = f"qq.copy-{secrets.token_hex(4)}"
-        labels = {PART: _COPY_PART, OWNER: own_identity()}
-        options = {"environment": dict(variables), "labels": labels, "volumes": [folder], "network_disabled": True}
-        try:
-            engine.call_blocking(engine.api.create_container, image, name=name, entrypoint=list(command), **options)
+        options = {"environment": dict(variables), "volumes": [folder], "network_disabled": True}
+        with _container_of(engine, image, command, **options) as name:
             engine.call_blocking(engine.api.start, name)
             engine.call_blocking(engine.api.wait, name, timeout=ANSWER_S)
             engine.call_blocking(_download, engine, name, folder, archive := io.BytesIO())
-        finally:
-            engine.call_blocking(remove_container, engine, name)
         archive.seek(0)
         with tarfile.open(fileobj=archive, mode="r:") as files:
             return {PurePosixPath(each.name).name: file.read() for each in files if (file := files.extractfile(each))}
@@ -144,20 +139,26 @@ def remove_unused_images(engine: Engine) -> list[str]:
 @contextlib.contextmanager
 def _copy_of(image: str, program: str) -> Iterator[_Copy]:
     """Create a container of an image, and download its program into a temporary tar archive."""
-    with _patient_engine() as engine, _temporary_file() as archive:
-        name = f"qq.copy-{secrets.token_hex(4)}"
-        labels = {PART: _COPY_PART, OWNER: own_identity()}
-        try:
-            engine.call_blocking(engine.api.create_container, image, name=name, entrypoint=[program], labels=labels)
-            path = engine.call_blocking(_download, engine, name, program, archive)
-            archive.seek(0)
-            with tarfile.open(fileobj=archive, mode="r:") as files:
-                entry = files.next()
-                if entry is None or not entry.isfile() or (content := files.extractfile(entry)) is None:
-                    raise UnreadableProgram("it is no file")
-                yield _Copy(name, str(PurePosixPath(path).parent), archive, entry.offset_data, ElfProgram(content))
-        finally:
-            engine.call_blocking(remove_container, engine, name)
+    with _patient_engine() as engine, _temporary_file() as archive, _container_of(engine, image, [program]) as name:
+        path = engine.call_blocking(_download, engine, name, program, archive)
+        archive.seek(0)
+        with tarfile.open(fileobj=archive, mode="r:") as files:
+            entry = files.next()
+            if entry is None or not entry.isfile() or (content := files.extractfile(entry)) is None:
+                raise UnreadableProgram("it is no file")
+            yield _Copy(name, str(PurePosixPath(path).parent), archive, entry.offset_data, ElfProgram(content))
+
+
+@contextlib.contextmanager
+def _container_of(engine: Engine, image: str, command: Sequence[str], **options: Any) -> Iterator[str]:
+    """Create a container for the duration of the block, and yield its name."""
+    name = f"qq.copy-{secrets.token_hex(4)}"
+    options |= {"name": name, "entrypoint": list(command), "labels": {PART: _COPY_PART, OWNER: own_identity()}}
+    try:
+        engine.call_blocking(engine.api.create_container, image, **options)
+        yield name
+    finally:
+        engine.call_blocking(remove_container, engine, name)
 
 
 def _download(engine: Engine, container: str, path: str, archive: IO[bytes]) -> str:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import Any, Final
 
@@ -13,6 +13,7 @@ import docker.types
 import requests
 
 from quorumquake.cluster.connections.tunnels import proxy_variables
+from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.machine_load import own_containers
 from quorumquake.harness.system.slot import current_slot
@@ -127,6 +128,14 @@ def fixed_address(engine: Engine, network: str, address: str) -> docker.types.Ne
     config = docker.types.NetworkingConfig()  # its stubs ask for one endpoint, but the engine needs them by network
     config["EndpointsConfig"] = {network: engine.api.create_endpoint_config(ipv4_address=address)}
     return config
+
+
+def execute(engine: Engine, container: str, command: Sequence[str], user: str = "") -> CommandResult:
+    """Run a program in a running container. Blocks, and raises like ``call_blocking``."""
+    run = engine.call_blocking(engine.api.exec_create, container, list(command), user=user)["Id"]
+    output: Any = engine.call_blocking(engine.api.exec_start, run, demux=True)
+    out, err = ((stream or b"").decode(errors="replace") for stream in output)
+    return CommandResult(engine.call_blocking(engine.api.exec_inspect, run)["ExitCode"], out, err)
 
 
 def remove_container(engine: Engine, container: str) -> None:

@@ -24,9 +24,8 @@ def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Se
         "event": ["die", "start"],
         "label": [f"{CLUSTER}={cluster}", f"{PART}={SERVER_PART}"],
     }
-    api: Any = engine.api  # its types allow only whole seconds, but the engine accepts fractions
     found = []
-    for event in engine.call_blocking(lambda: list(api.events(_seconds(since), _seconds(until), filters, decode=True))):
+    for event in _read_events(engine, since, until, filters):
         # Read only ``Actor``: since Docker Engine 29, events have no ``id``, ``status`` and ``from`` beside it.
         container = event["Actor"]["ID"]
         attributes = event["Actor"]["Attributes"]
@@ -43,10 +42,8 @@ def _was_killed_for_memory(engine: Engine, container: str, died: int) -> bool:
     ``State.OOMKilled`` would not do: a restart clears it, and it does not say when memory was short.
     """
     filters = {"type": "container", "container": container, "event": ["oom", "kill", "start"]}
-    period = _seconds(max(died - _OOM_BEFORE_NS, 0)), _seconds(died + _OOM_AFTER_NS)
-    api: Any = engine.api
     is_oom = False
-    for event in engine.call_blocking(lambda: list(api.events(*period, filters, decode=True))):
+    for event in _read_events(engine, max(died - _OOM_BEFORE_NS, 0), died + _OOM_AFTER_NS, filters):
         if event["Action"] == "start" and event["timeNano"] > died:
             break
         is_oom = event["Action"] == "oom"
@@ -60,5 +57,8 @@ def _read_log(engine: Engine, container: str, since: int, until: int, lines: int
         return b""
 
 
-def _seconds(time_ns: int) -> str:
-    return f"{time_ns // SECOND}.{time_ns % SECOND:09d}"
+def _read_events(engine: Engine, since: int, until: int, filters: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the engine's events between two times in ns. Blocks, and raises like ``call_blocking``."""
+    api: Any = engine.api  # its types allow only whole seconds, but the engine accepts fractions
+    period = [f"{time_ns // SECOND}.{time_ns % SECOND:09d}" for time_ns in (since, until)]
+    return engine.call_blocking(lambda: list(api.events(*period, filters, decode=True)))

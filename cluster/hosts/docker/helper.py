@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import docker.errors
 
-from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, NODE, PART, Engine, remove_container
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, NODE, PART, Engine, execute, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.docker.ownership import temporary_folder
 from quorumquake.cluster.linux import netns
@@ -133,18 +133,12 @@ class HelperContainer:
             return CommandResult(NOT_INSTALLED, "", str(missing))
         if stdin:
             words = [find_program("sh"), "-c", _WITH_INPUT, "sh", stdin, *words]
-        api = self._engine.api
-        call = self._engine.call_blocking
         try:
-            run = call(api.exec_create, self._id, words, user=user)["Id"]
-            output: Any = call(api.exec_start, run, demux=True)
-            status = call(api.exec_inspect, run)["ExitCode"]
+            return execute(self._engine, self._id, words, user)
         except EnvironmentFailure as failure:
             if "is not running" in str(failure):
                 raise docker.errors.NotFound(str(failure)) from None
             raise
-        out, err = ((each or b"").decode(errors="replace") for each in output)
-        return CommandResult(status, out, err)
 
     def open_sockets(self, address: str, streams: int) -> list[socket.socket]:
         """Create sockets in the container, as ``SharesSockets.open_sockets`` describes them.

@@ -53,7 +53,7 @@ async def ensure_images(engine: Engine, images: Sequence[str], advice: str) -> N
         EnvironmentFailure: an image is missing and cannot be pulled. The message ends with ``advice``.
     """
     for image in images:
-        if not await has_image(engine, image) and (reason := await _pull(engine, image)):
+        if not await has_image(engine, image) and (reason := await engine.call(_pull, engine, image)):
             raise _not_pulled(image, reason, advice)
     await engine.call(ensure_pause_image, engine)
 
@@ -77,15 +77,12 @@ def architecture_of(engine: Engine, image: str) -> str | None:
         return None
 
 
-async def _pull(engine: Engine, image: str) -> str:
-    """Pull an image; return why that failed, or nothing."""
-    name, _, tag = image.rpartition(":")
+def _pull(engine: Engine, image: str) -> str:
+    """Pull an image; return why that failed, or nothing. Blocks."""
     try:
-        return " ".join(_complaint(str(await engine.call(engine.api.pull, name, tag=tag))).split())
-    except docker.errors.NotFound as error:
+        return " ".join(_complaint(str(engine.api.pull(image))).split())
+    except docker.errors.APIError as error:
         return explanation(error)
-    except EnvironmentFailure as failure:
-        return str(failure).removeprefix("Docker refuses: ")
 
 
 def _complaint(answer: str) -> str:
@@ -210,7 +207,7 @@ def ensure_helper_image(engine: Engine) -> str:
     if _exists(engine, image):
         return image
     sys.stderr.write(f"{'pulling' if own else 'building'} the image {image}, only this once ...\n")
-    reason = engine.call_blocking(_obtain, engine, image, None if own else DOCKERFILE.read_bytes())
+    reason = engine.call_blocking(_pull if own else _build_helper_image, engine, image)
     if _exists(engine, image):
         return image
     if own:
@@ -225,16 +222,11 @@ def _exists(engine: Engine, image: str) -> bool:
     return architecture_of(engine, image) is not None
 
 
-def _obtain(engine: Engine, image: str, recipe: bytes | None) -> str:
-    """Build the image from the Dockerfile ``recipe``, or pull it without one; return the error, empty on success."""
-    api = engine.api
+def _build_helper_image(engine: Engine, image: str) -> str:
+    """Build ``DOCKERFILE`` under this name; return why that failed, or nothing. Blocks."""
+    recipe = io.BytesIO(DOCKERFILE.read_bytes())
     try:
-        if recipe is None:
-            steps = api.pull(image, stream=True, decode=True)
-        else:
-            steps = api.build(
-                fileobj=io.BytesIO(recipe), tag=image, rm=True, forcerm=True, decode=True, timeout=_BUILD_S
-            )
+        steps = engine.api.build(fileobj=recipe, tag=image, rm=True, forcerm=True, decode=True, timeout=_BUILD_S)
         complaints = [step["errorDetail"].get("message", "") for step in steps if "errorDetail" in step]
     except docker.errors.APIError as error:
         return explanation(error)

@@ -22,7 +22,7 @@ from typing import Any, Final
 import docker.errors
 from docker.types import LogConfig, Mount
 
-from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.engine import Engine, execute, remove_container
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, VARIABLE, ensure_helper_image, ensure_pause_image
 from quorumquake.cluster.hosts.docker.locality import own_socket, shares_machine
@@ -176,12 +176,9 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
 
     async def _execute(self, container: str, command: Sequence[str]) -> CommandResult:
         try:
-            run = (await self._call("exec_create", container, list(command)))["Id"]
-            out, err = (each or b"" for each in await self._call("exec_start", run, demux=True))
-            status = (await self._call("exec_inspect", run))["ExitCode"]
+            return await asyncio.to_thread(execute, self._engine(), container, command)
         except docker.errors.NotFound:
             raise EnvironmentFailure(f"the container {container} is gone") from None
-        return CommandResult(status, out.decode(errors="replace"), err.decode(errors="replace"))
 
     async def missing_prerequisites(self) -> dict[str, str]:
         """Return for ``kill``, ``stop`` and ``pause`` why each cannot work; an empty text if it can.
