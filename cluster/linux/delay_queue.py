@@ -10,12 +10,11 @@ import contextlib
 import importlib.resources
 import os
 import re
-import sys
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.linux.machine import COMMAND_S, Machine, SharesSockets, run_checked
+from quorumquake.cluster.linux.process import base_python
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 CHAIN: Final = "QUORUMQUAKE-DELAY"
@@ -58,11 +57,6 @@ async def write_table(node: Machine, table: Table) -> None:
     await run_checked(node, ["iptables-restore", "--noflush", "--wait", "3"], changes)
     if await read_table(node) != (table or None):
         raise EnvironmentFailure(f"the packet filter of {node.name} does not contain the delays that were written")
-
-
-def _python() -> str:
-    """Return the path of the Python interpreter outside any virtual environment, which helper containers cannot see."""
-    return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())
 
 
 class DelayProcess:
@@ -114,7 +108,7 @@ class DelayProcess:
         with unused, listener:
             listener.listen()
             port = str(listener.getsockname()[1])
-            await run_checked(node, [_python(), "-I", "-S", "-", PROGRAM, node.address, port], _SOURCE)
+            await run_checked(node, [base_python(), "-I", "-S", "-", PROGRAM, node.address, port], _SOURCE)
             connection, _ = await loop.sock_accept(listener)
         answers, self._orders = await asyncio.open_connection(sock=connection)
         self._answers = asyncio.Queue()

@@ -5,7 +5,6 @@ a request of a client waits at the node for its whole round trip, and the answer
 """
 
 import asyncio
-import contextlib
 import socket
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -16,6 +15,7 @@ import msgspec
 from quorumquake.cluster.api import CLIENTS, QUEUED_DELAY, Cut, Degradation, Evidence, Link, LinkFaults
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delay_queue import OTHERS, DelayProcess, read_table, write_table
+from quorumquake.cluster.linux.links import ANSWERED, try_connection
 from quorumquake.cluster.linux.machine import Machine, SharesSockets
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.linux.network_state import PEERS
@@ -193,10 +193,7 @@ class Delays:
             for attempt, stream in enumerate(sockets[-ATTEMPTS:]):
                 stream.setblocking(False)
                 began = time.monotonic()
-                with contextlib.suppress(OSError):  # also the timeout
-                    async with asyncio.timeout(planned_ms / 1000 + _LATE_S * 2**attempt):
-                        with contextlib.suppress(ConnectionRefusedError):
-                            await asyncio.get_running_loop().sock_connect(stream, (target.address, target.port))
+                if await try_connection(stream, target, planned_ms / 1000 + _LATE_S * 2**attempt) in ANSWERED:
                     times.append(1000 * (time.monotonic() - began))
                 if times and (times[-1] < planned_ms + _CLOSE_MS or planned_ms > _LONG_MS):
                     break

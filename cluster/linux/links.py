@@ -33,6 +33,7 @@ REPEAT_S: Final = 0.05
 DATAGRAMS: Final = 3
 BATCH: Final = 40  # datagrams under way to one socket, whose buffer holds 200
 
+ANSWERED: Final = ("connected", "refused")  # the results of a connection attempt that prove both directions
 _DATAGRAM: Final = struct.Struct("!16sIIQ")  # the id of this test, the numbers of link and datagram, the time
 
 
@@ -70,7 +71,7 @@ class LinkResult(msgspec.Struct):
     @property
     def answered(self) -> bool:
         """Whether the connection attempt was answered, so both directions work."""
-        return self.connection in ("connected", "refused")
+        return self.connection in ANSWERED
 
 
 def share_sockets(nodes: Iterable[Machine]) -> bool:
@@ -98,7 +99,7 @@ async def probe_links(
         found = await all_of(_connect_by_command(nodes[a], nodes[b], patience_s[a, b]) for a, b in tested)
         return {link: LinkResult() for link in links} | dict(zip(tested, found, strict=True))
     async with _sockets(nodes, links) as (datagrams, streams):
-        attempts = [_connect(streams[a, b], nodes[b], patience_s[a, b]) for a, b in links]
+        attempts = [try_connection(streams[a, b], nodes[b], patience_s[a, b]) for a, b in links]
         open_links = {link for link in links if link not in cut}
         connections, _ = await asyncio.gather(
             asyncio.gather(*attempts), _send_datagrams(datagrams, links, open_links, cut_s)
@@ -222,7 +223,8 @@ async def _sockets(
                 each.close()
 
 
-async def _connect(stream: socket.socket, to: Machine, patience_s: float) -> str:
+async def try_connection(stream: socket.socket, to: Machine, patience_s: float) -> str:
+    """Connect a socket to the server of a node; return the result as ``LinkResult.connection`` has it."""
     try:
         async with asyncio.timeout(patience_s):
             await asyncio.get_running_loop().sock_connect(stream, (to.address, to.port))

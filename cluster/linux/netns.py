@@ -7,7 +7,6 @@ to another is tested without any program in the node's image.
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import shutil
 import socket
@@ -30,9 +29,7 @@ PACKAGES: Final = frozendict({
     "nsenter": ("util-linux", "util-linux"),
 })
 
-_CLONE_NEWNET: Final = 0x40000000
 _PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"  # a user's PATH may lack sbin
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def find_program(name: str) -> str:
@@ -108,7 +105,7 @@ def try_commands(commands: Sequence[Sequence[str]]) -> list[CommandResult]:
     """Run the commands from a thread in a new namespace, which contains only ``lo`` and disappears with the thread."""
 
     def work() -> list[CommandResult]:
-        _check(_LIBC.unshare(_CLONE_NEWNET), "a new network namespace")
+        _enter("a new network namespace", os.unshare)
         return [_run_here(command) for command in commands]
 
     return _in_thread(work)
@@ -138,7 +135,7 @@ def no_own_namespace(node: str) -> EnvironmentFailure:
 
 def _create_sockets(namespace: int, address: str, streams: int) -> list[socket.socket]:
     """Enter the namespace and create the sockets. Call this only in a thread that ends afterwards."""
-    _check(_LIBC.setns(namespace, _CLONE_NEWNET), "the network namespace")
+    _enter("the network namespace", os.setns, namespace)
     sockets = []
     try:
         for kind in (socket.SOCK_DGRAM, *[socket.SOCK_STREAM] * streams):
@@ -151,9 +148,11 @@ def _create_sockets(namespace: int, address: str, streams: int) -> list[socket.s
     return sockets
 
 
-def _check(status: int, what: str) -> None:
-    if status != 0:
-        raise EnvironmentFailure(f"cannot enter {what}: {os.strerror(ctypes.get_errno())}")
+def _enter(what: str, call: Callable[..., None], *arguments: int) -> None:
+    try:
+        call(*arguments, os.CLONE_NEWNET)
+    except OSError as error:
+        raise EnvironmentFailure(f"cannot enter {what}: {error.strerror}") from None
 
 
 def _run_here(command: Sequence[str]) -> CommandResult:

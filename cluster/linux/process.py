@@ -5,6 +5,7 @@ This is our own code, because psutil reports no cgroups, capabilities or pending
 
 import contextlib
 import signal
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -54,19 +55,29 @@ def _contains(file: Path, *lines: str) -> bool:
         return False
 
 
+def status_of(pid: int | str, tid: int = 0) -> dict[str, str]:
+    """Return the fields in ``/proc/PID/status``, or in the status of a thread; none if it has ended."""
+    try:
+        text = Path(f"/proc/{pid}/task/{tid}/status" if tid else f"/proc/{pid}/status").read_text("latin-1")
+    except FileNotFoundError, ProcessLookupError:
+        return {}
+    return {name: value.strip() for name, _, value in (line.partition(":") for line in text.splitlines())}
+
+
 def has_capabilities(*capabilities: int) -> bool:
     """Whether this process has all these capabilities. Even root may lack some, for instance in a container."""
-    with contextlib.suppress(OSError, ValueError, IndexError, StopIteration):
-        effective = next(line for line in Path("/proc/self/status").read_text().splitlines() if "CapEff" in line)
-        held = int(effective.split()[1], 16)
-        return all(held >> capability & 1 for capability in capabilities)
-    return False
+    held = int(status_of("self").get("CapEff", "0"), 16)
+    return all(held >> capability & 1 for capability in capabilities)
 
 
 def is_ending(pid: int) -> bool:
     """Whether a process has given up its memory, or has got SIGKILL."""
     with contextlib.suppress(OSError):
-        lines = Path(f"/proc/{pid}/status").read_text("latin-1").splitlines()
-        fields = {name: value for name, _, value in (line.partition(":") for line in lines)}
+        fields = status_of(pid)
         return "VmSize" not in fields or bool(int(fields["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1)
     return True
+
+
+def base_python() -> str:
+    """Return the path of the Python interpreter outside any virtual environment, which helper containers cannot see."""
+    return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())

@@ -22,13 +22,13 @@ import msgspec
 
 from quorumquake.cluster.hosts.docker.agent_container import ANSWER_S, OUTPUT_FRAME
 from quorumquake.cluster.hosts.docker.engine import HELPER_PART, PART, Engine, remove_container
-from quorumquake.cluster.hosts.docker.helper import helper_name, host_environment, host_programs, host_python
+from quorumquake.cluster.hosts.docker.helper import helper_name, host_environment, host_programs
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE
 from quorumquake.cluster.hosts.docker.locality import probe_container
 from quorumquake.cluster.linux.clock import tracer
 from quorumquake.cluster.linux.clock.change import ClockChange, Update
 from quorumquake.cluster.linux.clock.tracer import Reply, Tracer
-from quorumquake.cluster.linux.process import ProcessEnded, is_ending
+from quorumquake.cluster.linux.process import ProcessEnded, base_python, is_ending
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 _LIBRARY: Final = "/quorumquake"  # where the helper sees the packages that its program imports
@@ -183,7 +183,7 @@ def _description(engine: Engine, server: dict[str, Any]) -> dict[str, Any]:
     return {
         "image": PAUSE_IMAGE,
         "name": helper_name(labels),
-        "entrypoint": [host_python(), "-S", "-P", "-B", "-m", tracer.__name__, "1"],
+        "entrypoint": [base_python(), "-S", "-P", "-B", "-m", tracer.__name__, "1"],
         "environment": {**host_environment(), "PYTHONPATH": _LIBRARY},
         "labels": {**labels, PART: HELPER_PART},
         "stdin_open": True,  # without ``detach``, the engine closes it with our connection

@@ -24,6 +24,7 @@ from quorumquake.cluster.hosts.docker.ownership import temporary_folder
 from quorumquake.cluster.linux import netns
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, TIMED_OUT, CommandResult
 from quorumquake.cluster.linux.netns import find_program, is_privileged, no_own_namespace
+from quorumquake.cluster.linux.process import base_python
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import shield
 
@@ -55,11 +56,6 @@ def host_programs() -> list[str]:
     if not python.is_relative_to("/usr"):
         paths.append(str(python))
     return [f"{path}:{path}:ro" for path in paths]
-
-
-def host_python() -> str:
-    """Return the path of this Python in a helper."""
-    return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())
 
 
 def host_environment() -> dict[str, str]:
@@ -147,7 +143,7 @@ class HelperContainer:
             EnvironmentFailure: the sockets cannot be created, for instance because the address is another node's.
         """
         path = self._folder / self._id[:12]
-        command = [host_python(), "-I", "-S", "-c", _SEND_SOCKETS, f"{_FOLDER}/{path.name}", address, str(streams)]
+        command = [base_python(), "-I", "-S", "-c", _SEND_SOCKETS, f"{_FOLDER}/{path.name}", address, str(streams)]
         with socket.socket(socket.AF_UNIX) as server:
             server.bind(str(path))
             try:

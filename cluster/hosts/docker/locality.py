@@ -21,6 +21,7 @@ from quorumquake.cluster.api import Capability
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.host import MachineLimits
+from quorumquake.cluster.linux.process import status_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.harness.system.memory import amount
@@ -68,7 +69,7 @@ def _listens_here(engine: Engine) -> bool:
         pid, user, _ = _CREDENTIALS.unpack(
             connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
         )
-        return user == 0 and _status(pid, "Name") in (["dockerd"], ["systemd"]) and _is_beside_us(pid)
+        return user == 0 and status_of(pid).get("Name") in ("dockerd", "systemd") and _is_beside_us(pid)
     return False
 
 
@@ -102,7 +103,7 @@ def _starts_containers_here(engine: Engine) -> bool:
     """Start a container, and look for it among the processes of this machine."""
     with probe_container(engine) as (container, pid), contextlib.suppress(OSError):
         is_ours = container in Path(f"/proc/{pid}/cgroup").read_text()
-        return is_ours and _is_beside_us(int(_status(pid, "PPid")[0]))
+        return is_ours and _is_beside_us(int(status_of(pid).get("PPid", 0)))
     return False
 
 
@@ -123,13 +124,8 @@ def probe_container(engine: Engine) -> Iterator[tuple[str, int]]:
 
 def _is_beside_us(pid: int) -> bool:
     """Whether a process has our process ids and our network. Unlike ``/proc/PID/ns``, this needs no root."""
-    same_ids = len(_status(pid, "NSpid")) == len(_status(os.getpid(), "NSpid"))
-    return same_ids and Path(f"/proc/{pid}/net/dev").samefile("/proc/self/net/dev")
-
-
-def _status(pid: int, field: str) -> list[str]:
-    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    return next((line.split()[1:] for line in lines if line.startswith(f"{field}:")), [])
+    theirs, ours = (status_of(process).get("NSpid", "").split() for process in (pid, os.getpid()))
+    return len(theirs) == len(ours) and Path(f"/proc/{pid}/net/dev").samefile("/proc/self/net/dev")
 
 
 def describe_machine(engine: Engine, is_this_one: bool) -> dict[str, str]:

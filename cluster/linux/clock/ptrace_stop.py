@@ -23,7 +23,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from quorumquake.cluster.linux.clock import ptrace
-from quorumquake.cluster.linux.process import ProcessEnded
+from quorumquake.cluster.linux.process import ProcessEnded, status_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 # The longest wait for the slowest thread, during which the others stand still. On a busy machine the 116 threads of a
@@ -155,7 +155,7 @@ class StoppedProcess:
         """Return whether each thread that the kernel counts is traced or has ended."""
         count = self._count()  # faster than listing all threads again
         # An ended thread may vanish at any moment. One that still exists after the count was part of it.
-        self._ended = {tid for tid in self._ended if _status(self.pid, tid)}
+        self._ended = {tid for tid in self._ended if status_of(self.pid, tid)}
         return count == len(self._threads) + len(self._ended)
 
     def _trace(self, tid: int) -> None:
@@ -164,7 +164,7 @@ class StoppedProcess:
         except ProcessLookupError:
             return
         except PermissionError:
-            status = _status(self.pid, tid)
+            status = status_of(self.pid, tid)
             if status.get("State", "Z")[0] in "ZX":
                 self._ended.add(tid)
                 return
@@ -183,7 +183,7 @@ class StoppedProcess:
                 with contextlib.suppress(ProcessLookupError):
                     ptrace.resume(tid, state.signal)  # the thread enters its handler and stops there
             now = time.monotonic()
-            if now - since > 0.01 and _status(self.pid, tid).get("State", "X")[0] in "ZX":
+            if now - since > 0.01 and status_of(self.pid, tid).get("State", "X")[0] in "ZX":
                 del self._threads[tid]
                 self._ended.add(tid)
                 return
@@ -321,12 +321,3 @@ def _is_frame(stack: bytes, start: int, pointer: int) -> bool:
     size = _word(stack, start + 8 * _ALT_SIZE)
     on_alternative_stack = low <= pointer + start < low + size
     return not on_alternative_stack or low <= pointer < low + size
-
-
-def _status(pid: int, tid: int) -> dict[str, str]:
-    """The fields of ``/proc/PID/task/TID/status``; empty if the thread has ended."""
-    try:
-        lines = Path(f"/proc/{pid}/task/{tid}/status").read_text().splitlines()
-    except FileNotFoundError, ProcessLookupError:
-        return {}
-    return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}

@@ -12,6 +12,7 @@ from quorumquake.cluster.linux.clock import ptrace_stop
 from quorumquake.cluster.linux.clock.change import change_clocks
 from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
 from quorumquake.cluster.linux.clock.vdso import TRUE
+from quorumquake.cluster.linux.process import status_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from tests.support.beds import RUST
@@ -180,7 +181,7 @@ def test_a_thread_that_ends_during_the_stop_is_not_counted(start, monkeypatch, u
 
     def state_while_stopped():
         with StoppedProcess(hammer.pid, 0, 0):
-            return ptrace_stop._status(hammer.pid, hammer.pid)["State"]
+            return status_of(hammer.pid, hammer.pid)["State"]
 
     monkeypatch.setattr(StoppedProcess, "_trace", trace_beside_an_ending_thread)
     with ThreadPoolExecutor(1) as thread:
