@@ -14,11 +14,10 @@ from functools import partial
 from typing import Final
 
 from quorumquake.cluster.connections.packet_loss import lose_packets
-from quorumquake.cluster.connections.tunnels import open_connection
+from quorumquake.cluster.connections.tunnels import LOOPBACK, open_connection
 
 Address = tuple[str, int]
 
-LOOPBACK: Final = "127.0.0.1"
 _CHUNK: Final = 1 << 16  # bytes
 _MOST_CHUNKS: Final = 1_000  # under way in one direction of a connection
 _CHANGE_S: Final = 0.1  # how soon waiting data notices that its link has changed

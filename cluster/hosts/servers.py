@@ -94,12 +94,12 @@ class Servers:
 
     async def kill(self, node: str) -> Evidence:
         """Send SIGKILL to the server; the evidence is verified if it is dead afterwards."""
-        return await self._change(node, "kill", "dead")
+        return await self._change(node, "kill")
 
     async def stop(self, node: str) -> Evidence:
         """Send SIGTERM, and wait. ``graceful`` in the evidence says whether the server ended by itself in time."""
         began = time.monotonic()
-        evidence = await self._change(node, "stop", "dead")
+        evidence = await self._change(node, "stop")
         exit_code = (await self[node].state()).exit_code
         evidence.measured |= {
             "graceful": exit_code != KILLED,
@@ -110,7 +110,7 @@ class Servers:
 
     async def start(self, node: str) -> Evidence:
         """Start the server from its disk, and wait until it accepts connections."""
-        evidence = await self._change(node, "start", "running")
+        evidence = await self._change(node, "start")
         began = time.monotonic()
         answers = await self._wait_for_service(node)
         evidence.measured |= {"answers": answers, "answered_after_ms": round((time.monotonic() - began) * 1000)}
@@ -141,13 +141,14 @@ class Servers:
 
     async def pause(self, node: str) -> Evidence:
         """Freeze the server; the evidence is verified if it is paused afterwards."""
-        return await self._change(node, "pause", "paused")
+        return await self._change(node, "pause")
 
     async def resume(self, node: str) -> Evidence:
         """Resume the frozen server; the evidence is verified if it runs afterwards."""
-        return await self._change(node, "resume", "running")
+        return await self._change(node, "resume")
 
-    async def _change(self, node: str, order: Order, wanted: Status) -> Evidence:
+    async def _change(self, node: str, order: Order) -> Evidence:
+        wanted = _ORDERS[order][1]
         before = await self[node].state()
         after = await self[node].order(order)
         if wanted == "dead" and before.pid:

@@ -100,12 +100,10 @@ class SlowServers:
                 return 0
             raise
 
-    @contextlib.asynccontextmanager
-    async def unstarved(self, node: str) -> AsyncIterator[None]:
+    def unstarved(self, node: str) -> contextlib.AbstractAsyncContextManager[None]:
         """Suspend the limit on a server's CPU while the block runs: a thread that may not run cannot be traced."""
         slowdown = self._slowdowns.get((LIMIT_CPU, node))
-        async with slowdown.suspended() if slowdown else contextlib.nullcontext():
-            yield
+        return slowdown.suspended() if slowdown else contextlib.nullcontext()
 
     async def residue(self) -> list[str]:
         """Return one sentence for each of these faults that is in force, also for those of another process."""

@@ -1,12 +1,11 @@
 """The ability ``Threads`` for servers that are processes of this machine."""
 
 import asyncio
-import contextlib
 import random
 import re
 import threading
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
@@ -54,11 +53,9 @@ class ServerThreads:
             raise EnvironmentFailure(f"no thread of {node} could be stopped") from None
         return Evidence(verified=True, measured={"stalls": dict(begun.counts)})
 
-    @contextlib.asynccontextmanager
-    async def untraced(self, node: str) -> AsyncIterator[None]:
-        """Leave a server's threads alone while the block runs, because a thread can have only one tracer."""
-        async with self._tracing[node]:
-            yield
+    def untraced(self, node: str) -> asyncio.Lock:
+        """Return the lock whose holder may trace a server's threads, because a thread can have only one tracer."""
+        return self._tracing[node]
 
 
 class _Stalls:

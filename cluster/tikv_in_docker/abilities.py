@@ -58,10 +58,10 @@ class ClusterWithAbilities(ContainerCluster):
         engine: Engine,
         layout: ClusterLayout,
         origin: Origin,
-        client: Library,
-        next_release: str,
+        client: Library = library.DEFAULT,
+        next_release: str = "",
         *,
-        shares_machine: bool,
+        shares_machine: bool = True,
     ) -> None:
         super().__init__(engine, layout, origin, client, next_release, shares_machine=shares_machine)
         if shares_machine:

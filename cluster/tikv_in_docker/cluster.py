@@ -24,7 +24,6 @@ from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.setup.placement_rules import preferred_members
 from quorumquake.cluster.tikv.setup.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv_in_docker.abilities import ClusterWithAbilities
-from quorumquake.cluster.tikv_in_docker.containers import Origin
 from quorumquake.cluster.tikv_in_docker.existing import layout_of
 from quorumquake.cluster.tikv_in_docker.kept_data import save_data
 from quorumquake.harness.config.docker_options import DockerOptions
@@ -53,23 +52,11 @@ class DockerCluster(ClusterWithAbilities):
 
     name = "docker"
     image_advice = "choose others with --pd-image, --kv-image and --version"  # the hint if an image is missing
-
-    def __init__(
-        self,
-        engine: Engine,
-        layout: ClusterLayout,
-        origin: Origin,
-        client: Library = library.DEFAULT,
-        next_release: str = "",
-        *,
-        shares_machine: bool = True,
-    ) -> None:
-        super().__init__(engine, layout, origin, client, next_release, shares_machine=shares_machine)
-        self.needs_failpoints = False
-        self.needs_clocks = False
-        self._lock: socket.socket | remote.RemoteLock | None = None
-        self._runner: asyncio.Runner | None = None  # within ``postpone_stop``
-        self._created = False  # whether this object created it: another cluster with the same name must not be removed
+    needs_failpoints = False
+    needs_clocks = False
+    _lock: socket.socket | remote.RemoteLock | None = None
+    _runner: asyncio.Runner | None = None  # within ``postpone_stop``
+    _created = False  # whether this object created it: another cluster with the same name must not be removed
 
     @staticmethod
     def on(engine: Engine, *arguments: Any) -> DockerCluster:

@@ -38,17 +38,11 @@ class RuinedCluster:
 
     async def kill(self, nodes: Sequence[str]) -> Evidence:
         """Send SIGKILL to these servers at once."""
-        results = await all_of(map(self._servers.kill, nodes))
-        return Evidence(
-            all(result.verified for result in results), {"dead": sum(result.verified for result in results)}
-        )
+        return _all_verified("dead", await all_of(map(self._servers.kill, nodes)))
 
     async def start(self, nodes: Sequence[str]) -> Evidence:
         """Start these servers from their disks, and wait until they accept connections."""
-        results = await all_of(map(self._servers.start, nodes))
-        return Evidence(
-            all(result.verified for result in results), {"running": sum(result.verified for result in results)}
-        )
+        return _all_verified("running", await all_of(map(self._servers.start, nodes)))
 
     def give_up(self, nodes: Sequence[str]) -> None:
         """Stop asking these nodes. New clients and restarted servers get only the other members of PD."""
@@ -99,3 +93,8 @@ class RuinedCluster:
         await cluster.arrangement.place_replicas()
         await split_at(cluster.api, split_keys)
         await ready()
+
+
+def _all_verified(state: str, results: Sequence[Evidence]) -> Evidence:
+    verified = sum(result.verified for result in results)
+    return Evidence(verified == len(results), {state: verified})
