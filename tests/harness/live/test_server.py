@@ -14,6 +14,7 @@ import pytest
 
 from quorumquake import EnvironmentFailure, ExitCode, RunFolder, make_spec, plan_run, run
 from quorumquake.harness.core.interfaces import Watcher
+from quorumquake.harness.core.text import WarningText
 from quorumquake.harness.lab import client
 from quorumquake.harness.lab.order_queue import OrderQueue
 from quorumquake.harness.live import server
@@ -260,6 +261,7 @@ def test_the_board_follows_a_run_and_ignores_the_snapshots_of_dead_ones(tmp_path
     with subprocess.Popen([sys.executable, "-S", "-c", ""]) as dead:
         (announcements / "dead.run").write_bytes(msgspec.json.encode(Announcement(bytes(killed), dead.pid)))
     announcer = Announcer(announcements, ours, Watcher())
+    announcer.step(WarningText("warning: kv1 gave up"))
     announcer.step("creating the containers")
     assert (board.view().phase, board.view().step) == ("starting", "creating the containers")
     for folder in (ours, killed, foreign):
