@@ -98,7 +98,7 @@ def unknown_without_sequence(name: str, outcome: RunOutcome, trial: Trial) -> Ru
 
 def _took_place(trace: Trace) -> bool:
     """Whether each step succeeded, or was refused because its key exists, as a sound store refuses an insert."""
-    return all(outcome.status == "ok" or outcome.error.startswith("already exists") for outcome in trace.outcomes)
+    return all(outcome.status == "ok" or outcome.key_exists for outcome in trace.outcomes)
 
 
 def why_incomplete(

@@ -46,7 +46,8 @@ func (p Program) withClosing() []Step {
 type Outcome struct {
 	Status    string       `json:"status"` // ok, fail or info
 	Error     string       `json:"error,omitempty"`
-	Began     int64        `json:"began"` // in nanoseconds since the program began
+	KeyExists bool         `json:"key_exists,omitempty"` // the store refused an insert, because its key exists
+	Began     int64        `json:"began"`                // in nanoseconds since the program began
 	Ended     int64        `json:"ended"`
 	StartTS   uint64       `json:"start_ts,omitempty"`
 	TS        uint64       `json:"ts,omitempty"`     // of the snapshot, the lock or the commit
@@ -193,6 +194,7 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 			out.Status = "ok"
 			if err := call(); err != nil {
 				out.Error = r.describe(err)
+				out.KeyExists = tikverr.IsErrKeyExist(err)
 				if out.Status == "ok" {
 					out.Status = "fail"
 				}

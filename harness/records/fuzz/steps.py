@@ -237,6 +237,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
             ``committed`` or ``repeated``, has them; they show the cause of its answer.
         held: the locks that had to exist when this commit had succeeded.
         streams: what a subscription has received. It is ``ok`` if the last one has reached the closing read.
+        key_exists: whether the store refused an insert because its key exists.
         sent: the single requests of the step. A step that its client may not take has none, and the status ``fail``.
     """
 
@@ -255,6 +256,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     exchanges: tuple[Exchange, ...] = ()
     held: tuple[HeldLock, ...] = ()
     streams: tuple[FeedStream, ...] = ()
+    key_exists: bool = False
     sent: tuple[Sent, ...] = ()
 
 

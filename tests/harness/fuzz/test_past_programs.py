@@ -18,9 +18,10 @@ def test_each_step_is_possible(file):
     assert program.without(()) == program
 
 
-@pytest.mark.parametrize(("error", "code"), [("already exists: a", ExitCode.VALID), ("timeout", ExitCode.UNKNOWN)])
-def test_a_step_may_fail_only_because_its_key_exists(tmp_path, error, code):
-    trace = Trace(program_of("1 insert a", [1]), (StepOutcome("fail", 1, 2, error), StepOutcome("ok", 3, 4)))
+@pytest.mark.parametrize(("key_exists", "code"), [(True, ExitCode.VALID), (False, ExitCode.UNKNOWN)])
+def test_a_step_may_fail_only_because_its_key_exists(tmp_path, key_exists, code):
+    refused = StepOutcome("fail", 1, 2, "already exists: a", key_exists=key_exists)
+    trace = Trace(program_of("1 insert a", [1]), (refused, StepOutcome("ok", 3, 4)))
     (tmp_path / TRACES).write_bytes(msgspec.json.encode(trace))
     outcome = RunOutcome(ExitCode.VALID, str(tmp_path), "", "")
     assert unknown_without_sequence("a bug", outcome, ProgramTrial(None, {})).code == code
