@@ -12,7 +12,7 @@ from docker.transport.unixconn import UnixHTTPConnection
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.linux.clock.tracer import Tracer
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
-from quorumquake.harness.campaigns import batch, processes
+from quorumquake.harness.campaigns import processes, suite_runner
 from quorumquake.harness.campaigns.workers import ThisThread
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.history.run_folder import RunFolder
@@ -137,7 +137,7 @@ def _left_behind(request):
 @pytest.fixture
 def runs_here(monkeypatch):
     """Carry out the runs of a gate or of ``--repeat`` in this process."""
-    monkeypatch.setattr(batch, "workers_of", lambda *_: [ThisThread()])
+    monkeypatch.setattr(suite_runner, "workers_of", lambda *_: [ThisThread()])
 
 
 def unlisted_checkers(results):

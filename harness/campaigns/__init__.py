@@ -2,8 +2,8 @@
 
 Start at ``loop.py``, which gives trials to workers, and handles the limits, the signals and the saving of tallies.
 
-- ``trial.py`` turns a run into a ``RunOutcome``, and ``batch.py`` is the source for a list of named trials.
-- ``suite.py`` makes a command from such lists and their limits (``parts.py``), which ``suite_runner.py`` carries out.
+- ``trial.py`` turns a run into a ``RunOutcome``. ``announcements.py`` says what planned runs will test.
+- ``suite.py`` makes a command from named trials and their limits (``parts.py``), which ``suite_runner.py`` carries out.
   ``seeds.py`` is the suite of ``run --seeds``.
 - ``workers.py`` provides local processes (``processes.py``) or the workers of dask.
 - ``job_plan.py`` and ``jobs.py`` divide one Docker engine into slots (``harness/system/slot.py``) for ``--jobs``.

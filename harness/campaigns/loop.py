@@ -83,13 +83,6 @@ def carry_out[R](
     return _Loop(source, workers, limits, must_stop).run()
 
 
-def each_result[R](
-    tasks: Sequence[Callable[[], R]], workers: Sequence[Worker], on_end: Callable[[int, R], None]
-) -> bool:
-    """Call ``on_end`` with the position and the result of each task when it ends. Return whether a signal came."""
-    return carry_out(Listed(tasks, on_end), workers)
-
-
 class Listed[R](Source[R]):
     """Trials that are known from the start. ``on_end`` gets the position and the outcome of each."""
 

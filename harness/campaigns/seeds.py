@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Sequence
 
-from quorumquake.harness.campaigns.batch import tested_words
+from quorumquake.harness.campaigns.announcements import tested_words
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.campaigns.suite import Suite
 from quorumquake.harness.campaigns.trial import RunTrial

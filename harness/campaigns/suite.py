@@ -9,8 +9,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorumquake.harness.campaigns.batch import announce_notes
-from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults, skipped_faults
+from quorumquake.harness.campaigns.announcements import (
+    announce_left_out,
+    announce_notes,
+    announce_skipped_faults,
+    skipped_faults,
+)
 from quorumquake.harness.campaigns.parts import Budget, Part
 from quorumquake.harness.campaigns.suite_runner import SuiteRunner
 from quorumquake.harness.campaigns.trial import RunTrial, Trial

@@ -2,14 +2,16 @@
 
 import dataclasses
 import itertools
+from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import Executor
 from pathlib import Path
 
-from quorumquake.harness.campaigns.batch import are_simulated, run_trials
+from quorumquake.harness.campaigns.loop import Counted, Source, carry_out
 from quorumquake.harness.campaigns.parts import Budget, Part, in_turn
-from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.trial import RunTrial, Trial
+from quorumquake.harness.campaigns.processes import is_stopping, processes
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
+from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.system import machine_clock
@@ -20,7 +22,13 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.terminal.console import say
 
 
-class SuiteRunner:
+def workers_of(executor: Executor, slots: Sequence[Slot], capacity: int) -> list[Worker]:
+    """Return a worker for each slot; without slots, a single worker that runs ``capacity`` trials at a time."""
+    machine = Worker(executor, capacity)
+    return [SlotWorker(machine, slot) for slot in slots] or [machine]
+
+
+class SuiteRunner(Source[RunOutcome]):
     """Carries out parts in the slots of ``--jobs``, if there are any. ``Suite`` describes the other arguments."""
 
     def __init__(self, parts: Sequence[Part], slots: Sequence[Slot], attempts: int, *, keeps_data_once: bool) -> None:
@@ -32,16 +40,19 @@ class SuiteRunner:
         self._trials = {name: trial for part in parts for name, trial in part.all_trials().items()}
         self._part_of = {name: part for part in parts for name in part.all_trials()}
         self._repetitions = in_turn(part.repetitions for part in parts)
+        self._is_simulated = all(
+            isinstance(trial, RunTrial) and trial.spec.simulated for trial in self._trials.values()
+        )
         self._outcomes: dict[str, RunOutcome] = {}
+        self._waiting: deque[str] = deque()
+        self._drawn: list[str] = []  # by their places in the present loop
 
     def run(self, budget: Budget, *, details: bool) -> dict[str, RunOutcome]:
         """Return the outcomes of the trials that began, and the conclusions. ``details`` prints a line for each."""
         is_shown = not any(part.shows_progress for part in self._parts)
-        with (
-            LiveRuns(len(self._trials), details=details, is_shown=is_shown) as live,
-            processes(simulated=are_simulated(self._trials.values()), jobs=len(self._slots) or 1) as executor,
-        ):
-            self._run_within(budget, executor, live)
+        self._live = LiveRuns(len(self._trials), details=details, is_shown=is_shown)
+        with self._live, processes(simulated=self._is_simulated, jobs=len(self._slots) or 1) as executor:
+            self._run_within(budget, executor)
         planned = [*itertools.chain(*self._repetitions), *self._single_names()]
         outcomes = {name: self._outcomes[name] for name in planned if name in self._outcomes}
         conclusions = {name: entry for part in self._parts for name, entry in part.conclude(outcomes).items()}
@@ -52,15 +63,46 @@ class SuiteRunner:
             conclusions["budget"] = self._dropped(budget, done)
         return outcomes | conclusions
 
-    def _run_within(self, budget: Budget, executor: Executor, live: LiveRuns) -> None:
+    def draw(self, worker: Worker) -> Trial | None:
+        """Return the next waiting trial."""
+        del worker
+        if not self._waiting:
+            return None
+        self._drawn.append(self._waiting.popleft())
+        trial = self._trials[self._drawn[-1]]
+        if self._keeps_data_once and self._has_data and isinstance(trial, RunTrial):
+            return dataclasses.replace(trial, spec=dataclasses.replace(trial.spec, no_keep_data=True))
+        return trial
+
+    def record(self, place: int, outcome: RunOutcome, worker: Worker | None = None) -> Counted:
+        """Record the outcome, or queue the trial again if its environment has failed and it has attempts left."""
+        del worker
+        name = self._drawn[place]
+        if outcome.code == ExitCode.ENVIRONMENT and self._drawn.count(name) < self._attempts:
+            self._waiting.append(name)
+        else:
+            self._end(name, outcome)
+        return Counted.ENDED
+
+    def record_loss(self, place: int, error: Exception) -> None:
+        """Give a trial whose process has failed a failed outcome, so that the others go on."""
+        is_killed = isinstance(error, ProcessKilled)
+        self.record(place, failed_outcome(error, "The run did not end") if is_killed else failed_outcome(error))
+
+    def _end(self, name: str, outcome: RunOutcome) -> None:
+        self._has_data |= bool(outcome.folder) and RunFolder(Path(outcome.folder)).data.is_dir()
+        self._outcomes[name] = self._part_of[name].judge(name, outcome)
+        self._live.end(name, self._outcomes[name])
+
+    def _run_within(self, budget: Budget, executor: Executor) -> None:
         deadline = machine_clock.monotonic() + budget.seconds
-        self._run_together(self._single_names(), executor, live)
+        self._run_together(self._single_names(), executor)
         longest_s = 0.0
         for number, names in enumerate(self._waves()):
             begun = machine_clock.monotonic()
             if number and (self._is_interrupted() or begun + longest_s > deadline):
                 return
-            self._run_together(names, executor, live)
+            self._run_together(names, executor)
             longest_s = max(longest_s, machine_clock.monotonic() - begun)
 
     def _single_names(self) -> list[str]:
@@ -77,29 +119,19 @@ class SuiteRunner:
     def _takes_slot(self, name: str) -> bool:
         return bool(self._slots) and self._part_of[name].shares_machine(self._trials[name])
 
-    def _run_together(self, names: Sequence[str], executor: Executor, live: LiveRuns) -> None:
-        def record(name: str, outcome: RunOutcome) -> None:
-            self._has_data |= bool(outcome.folder) and RunFolder(Path(outcome.folder)).data.is_dir()
-            self._outcomes[name] = self._part_of[name].judge(name, outcome)
-            live.end(name, self._outcomes[name])
+    def _run_together(self, names: Sequence[str], executor: Executor) -> None:
+        """Carry out trials. Those that a signal prevents are interrupted; those that a part prevents get no outcome."""
+        shared = [name for name in names if self._takes_slot(name)]
+        for group, slots in ((shared, self._slots), ([name for name in names if name not in shared], ())):
+            self._waiting, self._drawn = deque(group), []
+            workers = workers_of(executor, slots, MANY if self._is_simulated else 1)
+            carry_out(self, workers, must_stop=lambda: is_stopping() or self._has_stopped())
+            for name in group:
+                if name not in self._outcomes and not self._has_stopped():
+                    self._end(name, INTERRUPTED_OUTCOME)
 
-        shared = {name: self._trials[name] for name in names if self._takes_slot(name)}
-        alone = {name: self._trials[name] for name in names if name not in shared}
-        for trials, slots in ((shared, self._slots), (alone, ())):
-            run_trials(
-                trials,
-                executor,
-                record,
-                slots,
-                attempts=self._attempts,
-                adapt=self._without_further_data,
-                has_stopped=lambda: any(part.has_stopped for part in self._parts),
-            )
-
-    def _without_further_data(self, trial: Trial) -> Trial:
-        if self._keeps_data_once and self._has_data and isinstance(trial, RunTrial):
-            return dataclasses.replace(trial, spec=dataclasses.replace(trial.spec, no_keep_data=True))
-        return trial
+    def _has_stopped(self) -> bool:
+        return any(part.has_stopped for part in self._parts)
 
     def _is_interrupted(self) -> bool:
         return any(outcome.code == ExitCode.INTERRUPTED for outcome in self._outcomes.values())

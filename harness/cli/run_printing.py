@@ -5,8 +5,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.campaigns.batch import announce_notes
-from quorumquake.harness.campaigns.missing_faults import announce_left_out, announce_skipped_faults
+from quorumquake.harness.campaigns.announcements import announce_left_out, announce_notes, announce_skipped_faults
 from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.cli.run_checks import document_of_run
 from quorumquake.harness.config.command_options import DetailedOutput

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final, override
 
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.campaigns.batch import tested_words
+from quorumquake.harness.campaigns.announcements import tested_words
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.campaigns.suite import Outputs, Suite, run_suite
 from quorumquake.harness.campaigns.trial import RunTrial

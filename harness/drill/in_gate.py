@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.batch import tested_words
+from quorumquake.harness.campaigns.announcements import tested_words
 from quorumquake.harness.campaigns.parts import Part, in_turn
 from quorumquake.harness.config.command_options import DRILL, LOAD_OF_DRILL
 from quorumquake.harness.config.given_options import read_options

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.releases import CALLS_SINCE, REQUESTS_SINCE
-from quorumquake.harness.campaigns.batch import announce_notes
+from quorumquake.harness.campaigns.announcements import announce_notes
 from quorumquake.harness.campaigns.tally import continued, reserved, with_release
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.capabilities.rules import RuleOptions

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.batch import tested_words
+from quorumquake.harness.campaigns.announcements import tested_words
 from quorumquake.harness.campaigns.fair_sides import for_both_sides
 from quorumquake.harness.campaigns.parts import Budget, Part
 from quorumquake.harness.campaigns.suite import Suite, run_suite

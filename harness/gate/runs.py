@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorumquake.harness.campaigns.batch import tested_words
+from quorumquake.harness.campaigns.announcements import tested_words
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.config.options import RunSpec

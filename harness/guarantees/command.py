@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api.backups import NoSharedFolder
-from quorumquake.harness.campaigns.batch import announce_notes, cluster_words
+from quorumquake.harness.campaigns.announcements import announce_notes, cluster_words
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.campaigns.suite import Outputs, Suite, run_suite
 from quorumquake.harness.campaigns.trial import RunTrial

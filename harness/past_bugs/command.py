@@ -8,7 +8,7 @@ import msgspec
 
 from quorumquake.cluster.tikv.settings.auto_sync import MODE
 from quorumquake.cluster.tikv.setup.layout import replicas_of
-from quorumquake.harness.campaigns.batch import cluster_words
+from quorumquake.harness.campaigns.announcements import cluster_words
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.campaigns.suite import Suite, run_suite
 from quorumquake.harness.campaigns.trial import RunTrial, Trial

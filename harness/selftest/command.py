@@ -9,7 +9,7 @@ from typing import Final
 
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.loop import each_result
+from quorumquake.harness.campaigns.loop import Listed, carry_out
 from quorumquake.harness.campaigns.workers import workers
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.output_kinds import SCENARIO
@@ -58,7 +58,7 @@ def selftest(names: Sequence[str], output_format: str | None, scenarios: Path | 
             write_table(table, rows, list(BUGS))
 
     with workers(simulated=True) as pool:
-        if each_result([partial(find, name) for name in chosen], pool, on_end):
+        if carry_out(Listed([partial(find, name) for name in chosen], on_end), pool):
             say(f"interrupted after {len(rows)} of {count(len(chosen), 'bug')}")
             codes.append(ExitCode.INTERRUPTED)
     ordered = [rows[name] for name in chosen if name in rows]

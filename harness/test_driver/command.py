@@ -12,7 +12,7 @@ from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, lacking
-from quorumquake.harness.campaigns.batch import announce_notes, cluster_words
+from quorumquake.harness.campaigns.announcements import announce_notes, cluster_words
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import TEST_DRIVER, DriverTestOptions
 from quorumquake.harness.config.given_options import fields_of

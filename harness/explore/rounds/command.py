@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.batch import cluster_words
+from quorumquake.harness.campaigns.announcements import cluster_words
 from quorumquake.harness.campaigns.job_plan import Demand
 from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out

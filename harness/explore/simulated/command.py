@@ -5,12 +5,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.batch import run_trials
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.tally import continued
-from quorumquake.harness.campaigns.trial import RunTrial
-from quorumquake.harness.campaigns.workers import workers
+from quorumquake.harness.campaigns.workers import Worker, workers
 from quorumquake.harness.config.command_options import FIXED_IN_SIMULATION
 from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, worst_code
@@ -20,7 +18,6 @@ from quorumquake.harness.explore.simulated.source import SimulatedRuns
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.explore.page import with_page
 from quorumquake.reports.explore.simulated import SearchSummary
 from quorumquake.reports.explore.simulated_views import SEARCH_OF_TIKV, LiveSearch, simulated_document
@@ -49,18 +46,15 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
         runs, summary = _checked_search(tally, {"out": typed["out"]} if "out" in typed else {}), tally.summary
         pool = search.enter_context(workers(search.options.scheduler, simulated=True))
         # The findings have a process of their own, because their folders belong on this machine.
-        reporter = search.enter_context(processes(simulated=True))
+        reporter = Worker(search.enter_context(processes(simulated=True)))
         try:
             tally.locate(search.create_folder(tally.seed))
         except EnvironmentFailure as error:  # a search without findings needs no folder
             say(f"{error}; --resume cannot continue this search")
 
-        def report(trial: RunTrial) -> RunOutcome:
-            return run_trials({"": trial}, reporter, lambda *_: None)[""]
-
         def search_and_shrink() -> bool:
             with LiveSearch(summary) as live:
-                source = SimulatedRuns(runs, tally, search.folder, report, live.tick)
+                source = SimulatedRuns(runs, tally, search.folder, reporter, live.tick)
                 is_stopped = carry_out(source, pool, search.limits(_USUAL_LIMITS))
             return is_stopped or source.shrink(pool)
 

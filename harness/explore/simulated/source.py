@@ -6,9 +6,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorumquake.harness.campaigns.loop import Counted, Source, each_result
+from quorumquake.harness.campaigns.loop import Counted, Listed, Source, carry_out
 from quorumquake.harness.campaigns.tally import write_tally
-from quorumquake.harness.campaigns.trial import RunTrial, SimulatedTrial
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, SimulatedTrial, failed_outcome
 from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.options import RunSpec
@@ -33,7 +33,7 @@ class SimulatedRuns(Source[RunOutcome]):
         search: draws the runs. It shares its states and parents with the tally.
         tally: the search so far.
         folder: the folder of the search; None if it could not be made.
-        report: carries out a run with a folder, on this machine.
+        reporter: carries out the runs that need a folder, on this machine.
         on_progress: is called after each run.
     """
 
@@ -44,13 +44,13 @@ class SimulatedRuns(Source[RunOutcome]):
         search: RunSearch,
         tally: SimulatedTally,
         folder: Path | None,
-        report: Callable[[RunTrial], RunOutcome],
+        reporter: Worker,
         on_progress: Callable[[], None],
     ) -> None:
         self._search = search
         self._tally = tally
         self._folder = folder
-        self._report = report
+        self._reporter = reporter
         self._on_progress = on_progress
         self._next = tally.drawn
 
@@ -95,7 +95,16 @@ class SimulatedRuns(Source[RunOutcome]):
             return
         spec = self._search.spec(number)
         findings.append(SearchFinding(name, number + 1, outcome.code, outcome.summary, spec.command_line()))
-        self._keep(findings[-1], self._report(RunTrial(spec)).folder)
+        self._keep(findings[-1], self._report(spec).folder)
+
+    def _report(self, spec: RunSpec) -> RunOutcome:
+        """Repeat a run with a folder and a report. The finding stands even if that fails."""
+        try:
+            return self._reporter.result(self._reporter.submit(RunTrial(spec)))
+        except KeyboardInterrupt:
+            return INTERRUPTED_OUTCOME
+        except EnvironmentFailure as error:
+            return failed_outcome(error)
 
     def _keep(self, finding: SearchFinding, run_folder: str) -> None:
         """Record ``run_folder`` in the tally as the folder of the finding."""
@@ -114,7 +123,7 @@ class SimulatedRuns(Source[RunOutcome]):
 
         def on_end(position: int, spec: RunSpec) -> None:
             finding = findings[position]
-            outcome = self._report(RunTrial(spec))
+            outcome = self._report(spec)
             if outcome.code == ExitCode.ANOMALY:
                 results = read_results(RunFolder(Path(outcome.folder)))  # the run may have other anomalies, too
                 finding.summary = first_finding(results, finding.name)
@@ -125,7 +134,7 @@ class SimulatedRuns(Source[RunOutcome]):
         names = [finding.name for finding in findings]
         say(f"looking for the shortest run with {listed(names)}, without a time limit; Ctrl-C keeps the runs")
         tasks = [partial(_shortest, self._search.spec(smallest[name].number), name) for name in names]
-        return each_result(tasks, workers, on_end)
+        return carry_out(Listed(tasks, on_end), workers)
 
 
 def _shortest(spec: RunSpec, name: str) -> RunSpec:

@@ -4,7 +4,7 @@ import pytest
 
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
-from quorumquake.harness.campaigns.batch import announce_notes
+from quorumquake.harness.campaigns.announcements import announce_notes
 from quorumquake.harness.core.errors import QuorumquakeError
 from quorumquake.harness.explore.rounds.choices import RAW, possible_workloads
 from quorumquake.harness.run.clusters import needs_of, without_engine

@@ -6,7 +6,7 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.batch import cluster_words
+from quorumquake.harness.campaigns.announcements import cluster_words
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.cli.search_folders import write_search_report
 from quorumquake.harness.core.errors import ExitCode

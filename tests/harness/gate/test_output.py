@@ -8,9 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from quorumquake.harness.campaigns import trial
-from quorumquake.harness.campaigns.batch import run_trials
-from quorumquake.harness.campaigns.batch import tested_words as words_on
+from quorumquake.harness.campaigns.announcements import tested_words as words_on
+from quorumquake.harness.campaigns.parts import Budget, Part
 from quorumquake.harness.campaigns.suite import Outputs, Suite
+from quorumquake.harness.campaigns.suite_runner import SuiteRunner
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
@@ -24,6 +25,7 @@ from quorumquake.reports.campaigns.many_runs import effort_facts, warnings_in
 from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome, RunWarning
 from quorumquake.reports.index.page import find_runs, write_index
+from tests.support.suites import PROCESSES
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")
 ANOMALY = RunOutcome(ExitCode.ANOMALY, "", "", "")
@@ -134,9 +136,11 @@ def test_a_run_is_counted_before_the_next_one_begins(monkeypatch):
 
     monkeypatch.setattr(trial.RunTrial, "carry_out", carry_out)
     specs = {name: spec_of("bank", {"cluster": "docker", "nemesis": (), "out": name}, {}) for name in "ab"}
-    with ThreadPoolExecutor(1) as executor:
-        trials = {name: trial.RunTrial(spec) for name, spec in specs.items()}
-        run_trials(trials, executor, lambda name, _: events.append(f"end {name}"))
+    monkeypatch.setattr(PROCESSES, lambda **_: ThreadPoolExecutor(1))
+    part = Part()
+    part.trials = {name: trial.RunTrial(spec) for name, spec in specs.items()}
+    part.judge = lambda name, outcome: events.append(f"end {name}") or outcome
+    SuiteRunner([part], (), 1, keeps_data_once=False).run(Budget(), details=False)
     assert events == ["begin a", "end a", "begin b", "end b"]
 
 

@@ -81,10 +81,10 @@ def planned(tmp_path, monkeypatch, capsys):
 
     specs = {}
 
-    def fail_all(trials, _executor, on_end, *_, **__):
-        for name, trial in trials.items():
-            specs[name] = trial.spec
-            on_end(name, RunOutcome(ExitCode.UNKNOWN, "", "Unknown", f"{name} was not carried out."))
+    def fail_all(runner, names, _executor):
+        for name in names:
+            specs[name] = runner._trials[name].spec
+            runner._end(name, RunOutcome(ExitCode.UNKNOWN, "", "Unknown", f"{name} was not carried out."))
 
     def call(**typed):
         client = {} if typed.get("cluster") == "sim" else {"client": "client-go"}
@@ -95,7 +95,7 @@ def planned(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(docker_cluster, "Engine", Engine)
     monkeypatch.setattr(docker_cluster.locality, "shares_machine", lambda _: True)
     monkeypatch.setattr(NodeNetworks, "capabilities", lambda _: {})  # which would need root
-    monkeypatch.setattr("quorumquake.harness.campaigns.suite_runner.run_trials", fail_all)
+    monkeypatch.setattr("quorumquake.harness.campaigns.suite_runner.SuiteRunner._run_together", fail_all)
     return call
 
 
