@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple, override
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.generators import NextOp, later
+from quorumquake.harness.core.generators import NextOp, is_taken, later
 from quorumquake.harness.core.interfaces import PENDING, Context
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.planned import PlannedFault
@@ -50,7 +50,7 @@ class Played(NamedTuple):
 
 
 class Player:
-    """A generator of the nemesis that never ends. It emits the operations of one call of ``play`` at a time.
+    """A generator of the nemesis that never ends. It carries out one call of ``play`` at a time.
 
     Attributes:
         next_id: the id of the next fault.
@@ -62,6 +62,7 @@ class Player:
         self.lengths: dict[int, int] = {}
         self._run = run
         self._executor: Executor | None = None
+        self._unawaited: list[Executor] = []
 
     def take_ids(self, count: int) -> list[int]:
         """Return ids that no other fault of the run has."""
@@ -72,6 +73,12 @@ class Player:
         """Carry out at least one step with a complete plan, with times from now. The ids begin at ``next_id``."""
         ids = self.take_ids(len(steps))
         return await self._play([replace(step, id=new) for step, new in zip(steps, ids, strict=True)])
+
+    def launch(self, kind: str, plan: dict[str, Any]) -> None:
+        """Begin an instant fault before any later step, and do not wait for it. Only the history has its outcome."""
+        assert self._run.nemesis is not None
+        step = PlannedFault(self.take_ids(1)[0], kind, 0, 0, plan)
+        self._unawaited.append(self._run.nemesis.executor_of(Schedule((step,)), Measured))
 
     async def perform(self, f: str, value: dict[str, Any], fault_id: int) -> Outcome:
         """Carry out an operation that a feature handles, as an instant step."""
@@ -101,10 +108,13 @@ class Player:
         """Return the operation that is due, if the nemesis is free."""
         if not ctx.free:
             return PENDING
+        for executor in self._unawaited:
+            if is_taken(answer := executor.next(ctx), ctx):
+                return answer
         answer = self._executor.next(ctx) if self._executor else None
         return answer if isinstance(answer, Op) else later(ctx, ctx.time + POLL_NS)
 
     def update(self, op: Op) -> None:
         """Receive an invocation or a completion of the nemesis."""
-        if self._executor:
-            self._executor.update(op)
+        for executor in filter(None, (*self._unawaited, self._executor)):
+            executor.update(op)

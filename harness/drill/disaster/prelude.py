@@ -39,6 +39,8 @@ _CHANGES: Final = frozendict({
 class Prelude:
     """Carries out one step at a time. A change of regions or a wait that fails does not end the prelude.
 
+    No step waits for its changes of regions, so that the next step or the disaster can interrupt them.
+
     ``keys`` are those of the workload, one for each region. ``hold_load(True)`` stops the payments.
     """
 
@@ -95,10 +97,9 @@ class Prelude:
             accepted = [await self._demote_far_voter(self._keys[key]) for key in keys]
             return f"PD accepted {count(sum(accepted), 'change of members', 'changes of members')}"
         kind, plan, noun = _CHANGES[action]
-        rounds = enumerate(keys, start=1)
-        steps = [PlannedFault(0, kind, 0, 0, {"key": key, **plan}, Order(1, round=number)) for number, key in rounds]
-        played = await self._player.play(steps)
-        return f"PD completed {count(sum(not outcome.why_failed for outcome in played.outcomes), noun)}"
+        for key in keys:
+            self._player.launch(kind, {"key": key, **plan})
+        return f"PD was asked for {count(len(keys), noun)}"
 
     async def _set_clock_ahead(self) -> str:
         """Set the clock of PD's leader ahead. Nothing undoes this, because the disaster destroys that member."""

@@ -18,6 +18,7 @@ from quorumquake.harness.drill.disaster.prelude import Prelude
 from quorumquake.harness.drill.player import Player
 from quorumquake.harness.history.faults import read_faults
 from quorumquake.harness.records.drill.disasters import SITE_LINK, PreludeStep
+from quorumquake.nemesis.client import ADDED_THREADS
 from tests.nemesis.conftest import KEYS, PDS, STORES, IdleCluster
 
 
@@ -25,11 +26,13 @@ class Regions(SimFaults):
     """PD completes the first ``possible`` changes of regions."""
 
     possible = 100
+    takes_s = 0
 
     def region_leader(self, key):
         return STORES[0]
 
     async def split_region(self, key, **_):
+        await asyncio.sleep(self.takes_s)
         self.possible -= 1
         return Evidence(verified=self.possible >= 0, measured={"key": key.decode()})
 
@@ -49,10 +52,10 @@ class TwoSites:
         return "async" if self._cluster.cut_links() else "sync"
 
 
-def play(text, *, has_sites=False, possible=100):
+def play(text, *, has_sites=False, possible=100, takes_s=0):
     """Carry out a prelude; return its sentences, and the operations of the nemesis."""
     cluster, run, ops = IdleCluster(Regions), SimpleNamespace(), []
-    cluster.faults.possible = possible
+    cluster.faults.possible, cluster.faults.takes_s = possible, takes_s
     watch, player = TwoSites(cluster) if has_sites else None, Player(run)
     injector = DisasterFaults(player)
     run.nemesis = cluster.nemesis(others=injector.nemesis_ops(), watch=watch)
@@ -70,6 +73,7 @@ def play(text, *, has_sites=False, possible=100):
             generator=unless(on_nemesis(player), steps.done),
             open_client=None,
             nemesis=run.nemesis,
+            nemesis_threads=ADDED_THREADS,
             concurrency=0,
             record=lambda op: ops.append(op) or op,
             streams=Streams(1),
@@ -82,19 +86,26 @@ def play(text, *, has_sites=False, possible=100):
 
 @pytest.mark.parametrize(("action", "kind"), [("split", "split"), ("merge", "merge"), ("members", "region-transfer")])
 def test_a_change_of_regions_becomes_faults_of_four_regions(action, kind):
-    (sentence,), ops = play(action)
+    (sentence,), ops = play(f"{action}:1s")
     faults = read_faults(ops, ops[-1].time)
     assert [(fault.kind, fault.verified) for fault in faults] == [(kind, True)] * 4
     assert len({fault.measured["key"] for fault in faults}) == 4
     assert " 4 " in sentence
 
 
-def test_a_change_that_fails_ends_its_step_and_not_the_prelude():
-    (sentence, _), ops = play("split,cut", possible=1)
-    faults = [(fault.kind, fault.verified) for fault in read_faults(ops, ops[-1].time)]
-    assert faults == [("split", True), ("split", False), (SITE_LINK, True), (SITE_LINK, True)]
-    assert " 1 " in sentence
-    assert len({op.value["id"] for op in ops}) == 4
+def test_a_change_that_fails_does_not_end_the_prelude():
+    _, ops = play("split,cut", possible=1)
+    faults = sorted((fault.kind, fault.verified) for fault in read_faults(ops, ops[-1].time))
+    assert faults == [*[(SITE_LINK, True)] * 2, *[("split", False)] * 3, ("split", True)]
+    assert len({op.value["id"] for op in ops}) == 6
+
+
+def test_the_next_step_begins_in_the_middle_of_a_change():
+    _, ops = play("merge,cut:3s", takes_s=2)
+    faults = read_faults(ops, ops[-1].time)
+    cut = next(fault for fault in faults if fault.kind == SITE_LINK)
+    merges = [fault for fault in faults if fault.kind == "merge"]
+    assert [fault.verified and fault.start_ns <= cut.start_ns < fault.end_ns for fault in merges] == [True] * 4
 
 
 def test_a_state_is_awaited_up_to_its_limit_unless_pd_has_it():
