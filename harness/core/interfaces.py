@@ -405,5 +405,9 @@ class Watcher:
     def tick(self) -> None:
         """Called about ten times a second of the cluster's time, even if no operation completes."""
 
+    def begin_check(self) -> None:
+        """Called when the recording has ended, and the checkers begin."""
+        self.say("checking the history")
+
     def judged(self, operations: int) -> None:
         """Receive how many operations of a long run have been judged so far."""

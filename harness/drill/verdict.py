@@ -6,7 +6,7 @@ from quorumquake.checkers.drill.service import has_failures
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.reports.drill.result import DrillResult, Repeat
-from quorumquake.reports.drill.summary import known_losses
+from quorumquake.reports.drill.summary import is_audited, known_losses
 
 
 def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool) -> tuple[ExitCode, str]:
@@ -83,10 +83,9 @@ def _achieved(drill: DrillResult) -> str:
     repeats, rows = drill.repeats, drill.rows
     skipped = [row.failure for row in rows if row.state != "measured"]
     total = f"{len(rows) - len(skipped)} of {len(rows)} failures" if skipped else count(len(rows), "failure")
-    is_audited = all(repeat.table and repeat.table.lost for repeat in repeats)
     phrases = [
         f"{total} measured" + (f" {len(repeats)} times" if len(repeats) > 1 else ""),
-        loss_phrase(repeats) or ("nothing lost" if is_audited else "losses unknown"),
+        loss_phrase(repeats) or ("nothing lost" if is_audited(repeats) else "losses unknown"),
         *([f"{count(len(drill.limits), 'limit')} kept"] if drill.limits else []),
     ]
     named_above = {run.permitted_loss for repeat in repeats for run in repeat.runs}

@@ -16,7 +16,7 @@ from quorumquake.harness.core.text import abridged, printable
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound
 from quorumquake.harness.live.snapshots import read_snapshot
 from quorumquake.harness.records.live import PROGRESS, EndedRun, Progress, Snapshot, View
-from quorumquake.harness.run.announcement import BROKEN_LIMITS, CHECKING, SUFFIX, Announcement
+from quorumquake.harness.run.announcement import BROKEN_LIMITS, SUFFIX, Announcement
 from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.trial import verdict_of
 from quorumquake.reports.index.page import find_runs
@@ -61,35 +61,36 @@ class Board:
             if self._search.ident is None:
                 self._search.start()
             has_ended = self.end.done()  # first, so that the end never comes without the last run
-            steps = self._steps()
-            earlier = self._earlier(steps)
+            runs = self._runs()
+            earlier = self._earlier(runs)
             if has_ended:
                 return self._last_view(earlier)
             now = machine_clock.time()
-            running = {folder: snapshot for folder in steps if (snapshot := read_snapshot(folder))}
+            running = {folder: snapshot for folder in runs if (snapshot := read_snapshot(folder))}
             self._had_snapshot.update(running)
-            folder, step = next(iter(steps.items()), (None, self._idle_step))
+            folder, first = next(iter(runs.items()), (None, None))
             progress = read_if_sound(self._announcements / PROGRESS, Progress)
             view = View(served_at=now, phase="running", running=[*running.values()], progress=progress, earlier=earlier)
             if running:
                 return view
-            is_late = step == CHECKING or folder in self._had_snapshot or bool(self._ended and not steps)
+            is_late = (first.is_checking or folder in self._had_snapshot) if first else bool(self._ended)
+            step = first.step if first else self._idle_step
             phase = "checking" if is_late else "starting"
             return replace(view, phase=phase, step=step, last=read_snapshot(self._announcements))
 
     def snapshots(self) -> list[Snapshot]:
         """Return the latest snapshot of each run in progress."""
         with self._lock:
-            return [snapshot for folder in self._steps() if (snapshot := read_snapshot(folder))]
+            return [snapshot for folder in self._runs() if (snapshot := read_snapshot(folder))]
 
     def report(self, key: str) -> Path | None:
         """Return the report that a view has listed under this key; None if there is none."""
         report = self._reports.get(key)
         return report if report and _is_plain_file(report) else None
 
-    def _steps(self) -> dict[Path, str]:
-        """Return the step of each run in progress by its folder, the oldest first, and note those that have ended."""
-        steps: dict[Path, str] = {}
+    def _runs(self) -> dict[Path, Announcement]:
+        """Return the runs in progress by their folders, the oldest first, and note those that have ended."""
+        runs: dict[Path, Announcement] = {}
         for file in self._announcements.glob(f"*{SUFFIX}"):
             if not (run := read_if_sound(file, Announcement)):
                 continue
@@ -99,13 +100,13 @@ class Board:
                 self._ended.append(folder)
                 self._rows.pop(folder, None)
             else:
-                steps[folder] = run.step
-        return dict(sorted(steps.items(), key=lambda item: item[0].name))
+                runs[folder] = run
+        return dict(sorted(runs.items(), key=lambda item: item[0].name))
 
     def _find_earlier(self) -> None:
         self._found = _newest({run.path for run in find_runs(self._out)})
 
-    def _earlier(self, in_progress: dict[Path, str]) -> list[EndedRun]:
+    def _earlier(self, in_progress: dict[Path, Announcement]) -> list[EndedRun]:
         folders = _newest({*self._found, *self._ended} - in_progress.keys())
         self._rows = {folder: self._rows.get(folder) or self._row(folder) for folder in folders}
         return [*self._rows.values()]

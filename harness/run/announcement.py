@@ -18,7 +18,6 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.live import announcements_folder
 
-CHECKING: Final = "checking the history"
 SUFFIX: Final = ".run"  # of the file of each run in that folder
 BROKEN_LIMITS: Final = "broken-limits.txt"  # in that folder, with one on each line
 
@@ -37,6 +36,7 @@ class Announcement(msgspec.Struct, frozen=True):
     pid: int
     step: str = ""
     has_ended: bool = False
+    is_checking: bool = False
 
 
 class Announcer(Watcher):
@@ -49,10 +49,13 @@ class Announcer(Watcher):
         self._write("starting the cluster")
 
     def say(self, sentence: str) -> None:
-        """Pass a sentence on, and announce the check."""
-        if sentence == CHECKING:
-            self._write(sentence)
+        """Pass a sentence on."""
         self._watcher.say(sentence)
+
+    def begin_check(self) -> None:
+        """Announce the check, and pass it on."""
+        self._write("checking the history", is_checking=True)
+        self._watcher.begin_check()
 
     def step(self, what: str) -> None:
         """Announce a step, and pass it on."""
@@ -75,8 +78,10 @@ class Announcer(Watcher):
         """Announce the end of the run."""
         self._write("", has_ended=True)
 
-    def _write(self, step: str, *, has_ended: bool = False) -> None:
+    def _write(self, step: str, *, has_ended: bool = False, is_checking: bool = False) -> None:
         draft = self._file.with_suffix(".draft")
         with contextlib.suppress(OSError):  # the page must never disturb the run
-            draft.write_bytes(msgspec.json.encode(Announcement(self._folder, os.getpid(), step, has_ended)))
+            draft.write_bytes(
+                msgspec.json.encode(Announcement(self._folder, os.getpid(), step, has_ended, is_checking))
+            )
             draft.replace(self._file)

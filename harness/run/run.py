@@ -32,7 +32,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.records.live import announcements_folder
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.announcement import CHECKING, Announcer
+from quorumquake.harness.run.announcement import Announcer
 from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
@@ -93,7 +93,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
     with HeldCluster(plan, folder, watcher) as held:  # servers in Docker run until the end of this block
         live = record_run(plan, folder, watcher)
 
-        watcher.say(CHECKING)
+        watcher.begin_check()
         results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
         held.save_evidence(live.joined(SavesEvidence), results, history)
     results.warnings += live.warnings

@@ -1,29 +1,30 @@
 """The result of a drill in plain sentences: whether money was lost, the longest outage, and what is missing."""
 
 from collections.abc import Sequence
-from typing import Final
 
 from quorumquake.harness.core.text import count
 from quorumquake.harness.records.drill.table import Down, Seconds
 from quorumquake.reports.drill.figures import FORCED, NO_FAILOVER, UNKNOWN, seconds
 from quorumquake.reports.drill.lines import NOT_RUN, Line
 from quorumquake.reports.drill.result import Repeat
-from quorumquake.reports.drill.summary import known_losses
+from quorumquake.reports.drill.summary import is_audited, known_losses
 
-NO_LOSS: Final = "No acknowledged payment was lost."
+
+def gist_of(repeats: Sequence[Repeat], lines: Sequence[Line]) -> str:
+    """Return the sentences on the losses, on the longest outage, and on the failures that were not measured."""
+    return f"{loss_sentence(repeats)} {outage_sentence(lines)} {coverage_sentence(lines)}".rstrip()
 
 
 def loss_sentence(repeats: Sequence[Repeat]) -> str:
     """Say whether acknowledged payments were lost. Only a complete audit of every run proves that none was."""
-    audits = [repeat.table.lost for repeat in repeats if repeat.table and repeat.table.lost]
-    lost = known_losses(repeats)
-    is_complete = bool(repeats) and len(audits) == len(repeats)
+    lost, is_complete = known_losses(repeats), is_audited(repeats)
     if lost.count:
         payments = f"{'' if is_complete else 'at least '}{count(lost.count, 'acknowledged payment')}"
         return f"Money was lost: {payments}, worth {lost.money:,}."
     if is_complete:
-        return NO_LOSS
-    lacking = f" of {len(repeats) - len(audits)} of {len(repeats)} runs" if audits else ""
+        return "No acknowledged payment was lost."
+    unaudited = sum(not is_audited([repeat]) for repeat in repeats)
+    lacking = f" of {unaudited} of {len(repeats)} runs" if unaudited < len(repeats) else ""
     return f"It is unknown whether money was lost: the final audit{lacking} is incomplete."
 
 

@@ -6,7 +6,7 @@ from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.model import Note, Section, folded
 from quorumquake.reports.drill.disasters import disaster_section
-from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
+from quorumquake.reports.drill.gist import gist_of
 from quorumquake.reports.drill.lines import lines_of
 from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.summary import summarise
@@ -21,7 +21,7 @@ def drill_sections(results: Results, _folder: RunFolder, _seen: Overview) -> lis
         return []
     repeats = [Repeat(0, "", code_of(results.valid), "", "", table=table)]
     lines = lines_of(repeats, summarise(repeats))
-    gist = f"{loss_sentence(repeats)} {outage_sentence(lines)} {coverage_sentence(lines)}".rstrip()
+    gist = gist_of(repeats, lines)
     blocks = [
         *(Note("note", remark) for remark in table.remarks),
         cost_table(lines, 1),

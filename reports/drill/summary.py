@@ -14,7 +14,6 @@ from quorumquake.reports.drill.columns import COLUMNS
 from quorumquake.reports.drill.figures import UNKNOWN, bounds, latency, seconds, seconds_range, share
 from quorumquake.reports.drill.result import FailureSummary, Repeat, Summary
 
-NO_OUTAGE: Final = "none"
 _UNSEEN_S: Final = 1.0  # if a longer outage could have gone unseen, the table shows that bound instead of "none"
 
 
@@ -41,6 +40,11 @@ def known_losses(repeats: Sequence[Repeat]) -> Transfers:
     tables = [repeat.table for repeat in repeats if repeat.table]
     losses = [lost for table in tables for lost in ([table.lost] if table.lost else [row.lost for row in table.rows])]
     return Transfers(sum(loss.count for loss in losses if loss), sum(loss.money for loss in losses if loss))
+
+
+def is_audited(repeats: Sequence[Repeat]) -> bool:
+    """Return whether there are repeats, and each has a complete audit."""
+    return bool(repeats) and all(repeat.table and repeat.table.lost for repeat in repeats)
 
 
 def figures_of(rows: Sequence[Row], column: str) -> list[Figure]:
@@ -124,14 +128,16 @@ def median_text(column: str, summary: Summary | None) -> str:
     """Format the median of a column."""
     if summary is None:
         return UNKNOWN
-    if set(summary.states) == {"none"} and summary.highest.upper <= _UNSEEN_S:
-        return NO_OUTAGE
-    return figure_text(column, summary.median)
+    return "none" if _has_no_outage(summary) else figure_text(column, summary.median)
+
+
+def _has_no_outage(summary: Summary) -> bool:
+    return set(summary.states) == {"none"} and summary.highest.upper <= _UNSEEN_S
 
 
 def range_text(column: str, summary: Summary | None) -> str:
     """Format the range of a column, such as ``10-14 s`` or ``10-60+ s``; empty if it says no more than the median."""
-    if summary is None or median_text(column, summary) == NO_OUTAGE:
+    if summary is None or _has_no_outage(summary):
         return ""
     low, high = figure_text(column, summary.lowest), figure_text(column, summary.highest)
     if low == high:

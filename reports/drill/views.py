@@ -27,11 +27,11 @@ from quorumquake.reports.document.model import (
 from quorumquake.reports.drill.cases import drill_cases
 from quorumquake.reports.drill.detail import report_link
 from quorumquake.reports.drill.disasters import disaster_section
-from quorumquake.reports.drill.gist import NO_LOSS, coverage_sentence, loss_sentence, outage_sentence
+from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.lines import Line, general_remarks, lines_of, load_words
 from quorumquake.reports.drill.reconciliation import RECONCILIATION
 from quorumquake.reports.drill.result import DrillResult
-from quorumquake.reports.drill.summary import known_losses
+from quorumquake.reports.drill.summary import is_audited, known_losses
 from quorumquake.reports.drill.table import SIMULATION, column_meanings, cost_table, remark_notes, row_details
 
 _NOTES: Final = 5  # on the first screen
@@ -69,11 +69,12 @@ def drill_document(result: DrillResult) -> Document:
 
 
 def _lead(result: DrillResult, lines: Sequence[Line]) -> Paragraph:
-    loss = loss_sentence(result.repeats)
-    is_in_headline = result.code == ExitCode.VALID and loss == NO_LOSS
+    is_in_headline = (
+        result.code == ExitCode.VALID and is_audited(result.repeats) and not known_losses(result.repeats).count
+    )
     return Paragraph(
         [
-            Text(f"{loss} ", level=Level.SUMMARY if is_in_headline else Level.SCREEN),
+            Text(f"{loss_sentence(result.repeats)} ", level=Level.SUMMARY if is_in_headline else Level.SCREEN),
             outage_sentence(lines),
             Text(f" {coverage_sentence(lines)} ", level=Level.SUMMARY),
             Text("See the table." if lines else "", link="#table", level=Level.PAGE),

@@ -20,7 +20,7 @@ from quorumquake.reports.document.model import (
     Paragraph,
     Section,
 )
-from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
+from quorumquake.reports.drill.gist import gist_of
 from quorumquake.reports.drill.lines import Line
 from quorumquake.reports.drill.result import Repeat
 from quorumquake.reports.drill.table import SIMULATION, column_meanings, cost_table, remark_notes, row_details
@@ -43,13 +43,12 @@ def lab_sections(results: Results, folder: RunFolder, _seen: Overview) -> list[S
         return []
     repeats = [Repeat(0, "", code_of(results.valid), "", "", table=Table(0, [], lost=costs.lost))]
     lines = cost_lines(costs.groups)
-    gist = f"{loss_sentence(repeats)} {outage_sentence(lines)} {coverage_sentence(lines)}".rstrip()
-    if not lines:
-        gist = f"Unknown. {sentence(costs.why_unknown)}" if costs.why_unknown else "The lab had no fault."
-    if not lines:
-        table: list[Block] = [Paragraph(gist, level=Level.SCREEN if costs.why_unknown else Level.PAGE)]
-    else:
+    if lines:
+        gist = gist_of(repeats, lines)
         table = [*_table(lines), *row_details(lines, repeats, plots=_PLOTS), column_meanings(_ROWS)]
+    else:
+        gist = f"Unknown. {sentence(costs.why_unknown)}" if costs.why_unknown else "The lab had no fault."
+        table = [Paragraph(gist, level=Level.SCREEN if costs.why_unknown else Level.PAGE)]
     marks = [Fact(instant(mark.time), mark.words) for mark in read_marks(folder)]
     commands = _commands(str(folder.scenario), costs) if folder.scenario.is_file() else []
     blocks = [

@@ -13,7 +13,6 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.costs import GroupCost
 from quorumquake.harness.records.live import Cost
 from quorumquake.reports.drill.columns import COLUMNS
-from quorumquake.reports.drill.figures import UNKNOWN
 from quorumquake.reports.drill.lines import Line, baseline_line, line_of
 from quorumquake.reports.words.faults import fault_names
 
@@ -43,13 +42,10 @@ def live_cost(cost: GroupCost, *, is_final: bool, is_audited: bool = False) -> C
         return Cost(cost.faults, row.title, start, is_final=is_final, why_unknown=sentence(row.why))
     figures = []
     for column, cell in line_of(row).cells.items():
-        text = NOT_YET if cell.text == UNKNOWN and not is_final else cell.text
+        text = NOT_YET if cell.mark == "unsure" and not is_final else cell.text
         if column == "lost" and not is_audited:
             text = AT_THE_END
-        figures.append((
-            upper_first(COLUMNS[column].title),
-            f"{text}, {cell.note}" if cell.note else text,
-        ))
+        figures.append((upper_first(COLUMNS[column].title), f"{text}, {cell.note}" if cell.note else text))
     return Cost(cost.faults, row.title, start, figures, is_final)
 
 

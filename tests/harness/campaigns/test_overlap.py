@@ -13,7 +13,6 @@ from quorumquake.harness.campaigns.overlap import OverlappingWorker
 from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.run.announcement import CHECKING
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.system import slot as slots
@@ -94,12 +93,12 @@ def test_a_run_lets_the_next_trial_start_between_its_last_operation_and_its_chec
         def observe(self, op):
             stages["operations"].add(slot.is_testing)
 
-        def say(self, sentence):
-            stages[sentence].add(slot.is_testing)
+        def begin_check(self):
+            stages["check"].add(slot.is_testing)
 
     stages, slot = defaultdict(set), Slot(testing=tmp_path / "testing")
     monkeypatch.setattr(slots, "_entered", [slot])
     slot.begin_test()
     plan = plan_run(make_spec("bank", seed=1, nemesis="kill", time_limit=1, rate=20, out=str(tmp_path)))
     run(replace(plan, needs_report=lambda *_: False), Watching())
-    assert (stages["operations"], stages[CHECKING]) == ({True}, {False})
+    assert (stages["operations"], stages["check"]) == ({True}, {False})

@@ -24,7 +24,7 @@ from quorumquake.harness.live.server_routes import LARGEST_BODY
 from quorumquake.harness.live.snapshots import write_snapshot
 from quorumquake.harness.records.live import ANNOUNCEMENTS, Snapshot
 from quorumquake.harness.records.orders import Answer, Heal, Menu
-from quorumquake.harness.run.announcement import CHECKING, Announcement, Announcer
+from quorumquake.harness.run.announcement import Announcement, Announcer
 from tests.support.labs import http_client, until
 from tests.support.needs import need_program
 from tests.support.ports import free_port
@@ -269,8 +269,9 @@ def test_the_board_follows_a_run_and_ignores_the_snapshots_of_dead_ones(tmp_path
     assert [each.title for each in board.view().running] == [ours.name]
     until(lambda: [each.folder for each in board.view().earlier] == [str(foreign), str(killed)])
     (ours / "live.json").unlink()
-    announcer.say(CHECKING)
+    announcer.begin_check()
     assert board.view().phase == "checking"
+    assert Board(announcements, tmp_path, "idle").view().phase == "checking"  # although it has seen no snapshot
 
 
 def test_the_list_of_earlier_runs_is_bounded(tmp_path):

@@ -1,5 +1,6 @@
 """What people see of a drill: no figure says more than the record, and an unknown one never looks like zero."""
 
+import importlib.util
 import re
 import sys
 from pathlib import Path
@@ -15,6 +16,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.figure import Figure
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.drill import limits as drill_limits
 from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.failures import default_rows
 from quorumquake.harness.drill.limits import DrillLimit
@@ -318,6 +320,18 @@ def test_a_new_column_needs_only_its_entry_and_its_figure(monkeypatch):
     for write in (screen_text, markdown_of, page_of, lambda document: junit_of(document).decode()):
         assert re.search(r"(?is)elections.*77\ss", write(drill_document(b)))
     assert comparison_of(a, b, ("a", "b")).rows[0].columns["elections"].judgement == "worse"
+
+    module = importlib.util.module_from_spec(drill_limits.__spec__)
+    module.__loader__.exec_module(module)  # its import reads the columns
+    limits = module.DrillLimit
+    verdicts = [limits.read("elections < 1m").judge(side.repeats, side.rows, ()) for side in (a, b)]
+    assert [(limit.verdict, limit.margin) for limit in verdicts] == [
+        ("holds", "58 s to spare"),
+        ("broken", "missed by 17 s"),
+    ]
+    assert "77 s!" in screen_text(drill_document(msgspec.structs.replace(b, limits=verdicts[1:])))
+    older = result([table(row())])
+    assert limits.read("store-dies: elections < 1m").judge(older.repeats, older.rows, ()).verdict == "unknown"
 
 
 def test_a_planted_bug_is_named_outside_of_every_fold():
