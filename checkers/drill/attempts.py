@@ -50,6 +50,14 @@ class Attempts(NamedTuple):
         """Return the operations that the mask selects."""
         return Attempts._make(column[mask] for column in self)
 
+    def due_in(self, begin: int, end: int) -> Attempts:
+        """Return the operations that were due in a period."""
+        return self.where((self.due >= begin) & (self.due < end))
+
+    def served_accounts(self) -> list[int]:
+        """Return the accounts of all operations that succeeded."""
+        return self.accounts[self.is_ok].ravel().tolist()
+
 
 class Attempt(NamedTuple):
     """One row of ``Attempts``."""

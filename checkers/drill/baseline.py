@@ -22,7 +22,8 @@ class Unserved(NamedTuple):
     def among(payments: Attempts, rate: float, begin: int, end: int) -> Unserved:
         """Count those that were due in a period. All ``payments`` must have been due at this rate."""
         due = Load(payments, rate).service(begin, end).due
-        has_answer = ~(payments.is_unserved | payments.is_in_doubt) & (payments.due >= begin) & (payments.due < end)
+        begun = payments.due_in(begin, end)
+        has_answer = ~(begun.is_unserved | begun.is_in_doubt)
         return Unserved(due - int(has_answer.sum()), due, rate)
 
     @property

@@ -124,7 +124,7 @@ class _Drill:
             if name in DISASTERS and record.struck:
                 rows[name] = with_aftermath(rows[name], self._history, record, self._audit, balance)
         first_start = min((started.time for started in record.started.values()), default=NEVER)
-        placement = next((snapshot for snapshot in reversed(record.snapshots) if snapshot.time <= first_start), None)
+        placement = record.regions_at(first_start)
         table = Table(
             self._rate,
             [self._named(row) for row in rows.values()],

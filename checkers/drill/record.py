@@ -108,6 +108,10 @@ class DrillRecord:
                 )
                 self.recovered = entry
 
+    def regions_at(self, time: int) -> Regions | None:
+        """Return the last snapshot until this time; None if there is none."""
+        return next((snapshot for snapshot in reversed(self.snapshots) if snapshot.time <= time), None)
+
     def changes_of_state(self) -> list[State]:
         """Return PD's first state of DR Auto-Sync, and each one that differs from the one before."""
         return [

@@ -46,12 +46,9 @@ class Load:
         begin = max(begin, self._origin)
         return range(begin + (self._origin - begin) % self._interval, min(end, self._until), self._interval)
 
-    def _due_in(self, begin: int, end: int) -> Attempts:
-        return self._payments.where((self._payments.due >= begin) & (self._payments.due < end))
-
     def service(self, begin: int, end: int) -> Service:
         """Count the payments that were due in a period, whenever they ended. Latencies count from the planned start."""
-        begun = self._due_in(begin, end)
+        begun = self._payments.due_in(begin, end)
         due = max(len(self._planned(begin, end)), len(begun.due))
         took = (begun.end - begun.due)[begun.is_ok] / SECOND
         p50, p99 = (percentile(took, share) if len(took) >= least else None for share, least in _SAMPLES.items())
@@ -64,7 +61,7 @@ class Load:
         Each of the ``outages`` must be that of a single region.
         """
         before_s = _CURVE_BEFORE_S + min(lead_ns // SECOND, LONGEST_CURVE_S)
-        shown = self._due_in(start - before_s * SECOND, end)
+        shown = self._payments.due_in(start - before_s * SECOND, end)
         order = np.argsort(shown.due, kind="stable")
         took = np.where(shown.is_ok, shown.end - shown.due, -1)[order].tolist()
         seconds = range(-before_s, min((end - start) // SECOND, LONGEST_CURVE_S))
@@ -105,7 +102,7 @@ class Load:
 
     def _held_back(self, begin: int, end: int) -> tuple[int, int]:
         """Count the payments that began late or never: with all clients stuck, and with free ones. A few count as 0."""
-        begun, planned = self._due_in(begin, end), self._planned(begin, end)
+        begun, planned = self._payments.due_in(begin, end), self._planned(begin, end)
         held_back = np.setdiff1d(np.array(planned, np.int64), begun.due[begun.start - begun.due <= _LATE_NS])
         stuck = int(np.count_nonzero(self._open_at(held_back + _LATE_NS) >= max(self._most_open, 1)))
         late, few = len(held_back) - stuck, _NOTABLE_SHARE * len(planned)

@@ -127,11 +127,10 @@ def _state_steps(record: DrillRecord, times: FailureTimes) -> Iterator[Step]:
 
 def _leader_steps(record: DrillRecord, times: FailureTimes, settings: _Settings) -> Iterator[Step]:
     """Yield when the first and the last accounts had left the failed stores, if that was before the repair."""
-    before = [snapshot for snapshot in record.snapshots if snapshot.time <= times.start]
-    held = _accounts_led(before[-1], times.nodes) if before else set[int]()
-    if not held:
+    before = record.regions_at(times.start)
+    if before is None or not (held := _accounts_led(before, times.nodes)):
         return
-    regions = count(len({before[-1].of_accounts[account] for account in held}), "region")
+    regions = count(len({before.of_accounts[account] for account in held}), "region")
     left = held
     for snapshot in record.snapshots:
         if times.start < snapshot.time <= times.repair and left:

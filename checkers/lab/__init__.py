@@ -1,5 +1,4 @@
 """Measures what the faults of a lab have cost, with the code of the drill. No verdict depends on it.
 
-``course.py`` says when the lab was calm and at which rate, ``costs.py`` measures a group of faults, and ``recent.py``
-keeps the operations that a running lab needs for that.
+``course.py`` says when the lab was calm and at which rate, and ``costs.py`` measures a group of faults.
 """

@@ -86,7 +86,7 @@ class Lab:
         if (times := self.course.baselines(start).get(rate.rate)) is None:
             calm = f"{CALM_NS // SECOND} s without a fault at {rate.rate:g} payments a second"
             raise NoFigures(f"a baseline needs {calm}, and the lab had none before")
-        payments = _due_in(self.payments, *times)
+        payments = self.payments.due_in(*times)
         if (unserved := Unserved.among(payments, rate.rate, *times)).are_too_many:
             raise NoFigures(f"{unserved.describe()}; try a lower rate")
         return Load(payments, rate.rate).service(*times)
@@ -96,8 +96,8 @@ class Lab:
     ) -> Row:
         start, end = faults[0].start_ns, group.ended.time
         require_sound([replace(fault, healed=True) for fault in faults if fault.error is None])  # some may go on
-        payments, reads = (_due_in(series, start - CONTEXT_NS, end) for series in (self.payments, self.reads))
-        load = Load(_due_in(payments, rate.time + 1, end), rate.rate, end)
+        payments, reads = (series.due_in(start - CONTEXT_NS, end) for series in (self.payments, self.reads))
+        load = Load(payments.due_in(rate.time + 1, end), rate.rate, end)
         meter = Meter(self.record, payments, reads, load, Money(payments, self.audit), baseline)
         effect = min((op.time for op in ops if op.f.startswith("start-") and op.time > start), default=start)
         writes = meter.writes_down(times_among(faults, effect, group.ended, end))
@@ -122,10 +122,6 @@ class Lab:
         if not all(fault.healed for fault in faults):  # the harness was killed
             row = replace(row, lasted=None, held=None, steps=[])
         return replace(row, remarks=remarks)
-
-
-def _due_in(attempts: Attempts, begin: int, end: int) -> Attempts:
-    return attempts.where((attempts.due >= begin) & (attempts.due < end))
 
 
 def measure_lab(

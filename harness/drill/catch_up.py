@@ -34,10 +34,10 @@ async def find_silent(replicas: Sequence[Replica], lookout: Lookout) -> dict[str
     return silent
 
 
-async def lacking_entries(nodes: Collection[str], watch: Watch, lookout: Lookout) -> dict[int, int]:
+async def lacking_entries(nodes: Collection[str], watch: Watch) -> dict[int, int]:
     """Return by region how many committed entries no voter among these nodes has. Leave out what is not known."""
     regions = watch.regions
-    found = await asyncio.gather(*(lag_in(region, nodes, lookout) for region in regions))
+    found = await asyncio.gather(*(lag_in(region, nodes, watch.lookout) for region in regions))
     return {region.id: lag.entries for region, lag in zip(regions, found, strict=True) if lag}
 
 
@@ -51,19 +51,11 @@ class CatchUp:
     """
 
     def __init__(
-        self,
-        nodes: Collection[str],
-        members: Collection[str],
-        watch: Watch,
-        lookout: Lookout,
-        clock: Clock,
-        *,
-        since: int,
+        self, nodes: Collection[str], members: Collection[str], watch: Watch, clock: Clock, *, since: int
     ) -> None:
         self._nodes = nodes
         self._members = members
         self._watch = watch
-        self._lookout = lookout
         self._clock = clock
         self.behind_at = since
         self._done: set[Replica] = set()
@@ -96,7 +88,7 @@ class CatchUp:
         why_not = ""
         for node in nodes:
             asked = self._clock.now()
-            own = await self._lookout.replica(group, node)
+            own = await self._watch.lookout.replica(group, node)
             if isinstance(own, str):  # a missing answer does not prove that the replica is behind
                 why_not = f"{node} says nothing of {title}: {own}"
             elif own.term >= leader.term and min(own.last, own.applied + _UNAPPLIED) >= leader.committed:
@@ -112,7 +104,7 @@ class CatchUp:
         else:
             candidates = [region.leader for region in self._watch.regions if region.id == group and region.leader]
         for node in candidates:
-            state = await self._lookout.replica(group, node)
+            state = await self._watch.lookout.replica(group, node)
             if isinstance(state, ReplicaState) and state.role == "leader":
                 return state
         return None

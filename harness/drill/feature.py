@@ -16,15 +16,14 @@ from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
 from quorumquake.harness.core.interfaces import Checker, Context, Generator, Workload
-from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
+from quorumquake.harness.core.op import HEAL_ALL, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
-from quorumquake.harness.drill.disaster.link import DisasterFaults
 from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
 from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.player import Player
 from quorumquake.harness.drill.rows import Rows
-from quorumquake.harness.drill.service import Payment, ServiceLevel
+from quorumquake.harness.drill.service import ServiceLevel
 from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Stage, WatchesCluster
 from quorumquake.harness.feature.services import AmendsSnapshots, ChoosesWatchedKeys, TimesLoad, TunesElections
@@ -110,17 +109,15 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
         self._service = ServiceLevel()
         self._pace = Pace(self._workload, run.rate, is_free=RowOptions.read(self.spec).may_lower_payments)
         self._rows: asyncio.Task[None] | None = None
-        self._injector = DisasterFaults(self._player)
-        self._disaster: Course | None = None
-        if (name := self._plan.rows[0].name) in DISASTERS:
-            self._disaster = Course(run, name, self._injector)
+        name = self._plan.rows[0].name
+        self._disaster = Course(run, name, self._player) if name in DISASTERS else None
         return True
 
     def watched_keys(self) -> list[bytes]:
         return self._keys
 
     def nemesis_ops(self) -> NemesisOps:
-        return self._injector.nemesis_ops() if self._disaster else {}
+        return self._disaster.injector.nemesis_ops() if self._disaster else {}
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
@@ -136,7 +133,6 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
         rows = Rows(
             run,
             clock,
-            watch.lookout,
             watch,
             player=self._player,
             service=self._service,
@@ -180,8 +176,7 @@ class Drill(RecordedCheck, TimesLoad, ChoosesWatchedKeys, AmendsSnapshots):
 
     def _note_payment(self, op: Op) -> None:
         self._pace.observe(op)
-        if op.f == "transfer" and op.type != INVOKE:
-            self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
+        self._service.observe(op, self._workload)
 
     def observe(self, op: Op) -> None:
         if op.f == HEAL_ALL and self._rows is not None:  # another feature has ended the main phase

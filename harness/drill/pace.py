@@ -65,8 +65,7 @@ class Pace:
     def end(self, start: int, end: int) -> list[int]:
         """Stop following the payments. Return the accounts of those that succeeded in a period."""
         self._has_ended = True
-        payments = self._payments()
-        return payments.accounts[payments.is_ok & (payments.due >= start) & (payments.due < end)].ravel().tolist()
+        return self._payments().due_in(start, end).served_accounts()
 
     def _payments(self) -> Attempts:
         payments = self._recent.attempts("transfer")

@@ -117,7 +117,7 @@ class PlannedDrill:
 
 
 def _names_of_rows(options: Mapping[str, Any], files: Sequence[WrittenRow], limits: Sequence[DrillLimit]) -> list[str]:
-    """Return the names of ``only`` and those of the files. Raise a UsageError if one, or that of a limit, is wrong."""
+    """Return the rows that ``only`` and the files name. Raise a UsageError if they or a limit name an unknown row."""
     own, of_files = options.get("only", () if files else (ALL,)), [row.name for row in files]
     if not own and not files:
         raise UsageError("a drill needs at least one failure; leave out `only` for the default list")

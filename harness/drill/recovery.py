@@ -1,18 +1,21 @@
 """The wait between two failures: until the replicas have caught up, the payments succeed, and PD is as before."""
 
-from collections.abc import Callable, Iterable, Sequence
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Any, Final
 
-from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout, Watch
+from quorumquake.cluster.api.drill import SLOW_SCORE, Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.catch_up import CatchUp, find_silent, replicas_on
+from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.returning_leaders import ReturningLeaders
 from quorumquake.harness.drill.service import ServiceLevel
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.disasters import SYNC
-from quorumquake.harness.records.drill.entries import Ended
+from quorumquake.harness.records.drill.entries import Ended, Forced
 from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import PD
 
@@ -33,10 +36,9 @@ def servers_hit(nodes: Iterable[str], plans: Iterable[dict[str, Any]], servers: 
 class Recovery:
     """Waits for the baseline. It changes the cluster only to readmit a slow store, and only if the cluster is ours."""
 
-    def __init__(self, run: Run, clock: Clock, lookout: Lookout, watch: Watch, service: ServiceLevel) -> None:
+    def __init__(self, run: Run, clock: Clock, watch: Watch, service: ServiceLevel) -> None:
         self._run = run
         self._clock = clock
-        self._lookout = lookout
         self._watch = watch
         self._service = service
         self._members = [node.name for node in run.cluster.nodes if node.role == PD]
@@ -58,15 +60,27 @@ class Recovery:
     async def note_usual(self) -> None:
         """Note which servers reveal their replicas and which lead regions, while no fault is in force."""
         nodes = [node.name for node in self._run.cluster.nodes]
-        self._silent = await find_silent(replicas_on(nodes, self._members, self._watch), self._lookout)
+        self._silent = await find_silent(replicas_on(nodes, self._members, self._watch), self._watch.lookout)
         if not self._run.cluster.deterministic:  # the simulated PD moves no leader back
             self._usual_leaders = set(self._watch.regions_led())
 
-    def catch_up_of(self, node: str) -> CatchUp | None:
+    @contextlib.asynccontextmanager
+    async def forced_times(self) -> AsyncIterator[list[Forced]]:
+        """Yield a list that grows during the block: the times in which faults leave the cluster no way to serve."""
+        run = self._run
+        assert run.nemesis is not None
+        sites = facilities_of(run.cluster).sites
+        majorities = Majorities(run.nemesis, self._watch, self._clock, self._members, self._catch_up_of, sites=sites)
+        async with asyncio.TaskGroup() as group:
+            following = group.create_task(majorities.follow())
+            yield majorities.forced
+            following.cancel()
+
+    def _catch_up_of(self, node: str) -> CatchUp | None:
         """Begin to follow a node that has just been repaired; return None if it reveals no replica."""
         if node in self._silent:
             return None
-        return CatchUp([node], self._members, self._watch, self._lookout, self._clock, since=self._clock.now())
+        return CatchUp([node], self._members, self._watch, self._clock, since=self._clock.now())
 
     async def after(self, failure: str, nodes: Sequence[str], repair: tuple[int, int], *, is_last: bool) -> Ended:
         """Wait after a failure of these nodes. ``repair`` has the start and the end of its repair.
@@ -74,7 +88,7 @@ class Recovery:
         After the last failure, PD's state can spoil no row, so the wait does not include it.
         """
         clock = self._clock
-        catch_up = CatchUp(nodes, self._members, self._watch, self._lookout, clock, since=repair[0])
+        catch_up = CatchUp(nodes, self._members, self._watch, clock, since=repair[0])
         blind = next((f"{node} reveals no replica: {self._silent[node]}" for node in nodes if node in self._silent), "")
         leaders = ReturningLeaders([node for node in nodes if node in self._usual_leaders], self._watch)
         readmitted: list[str] = []
@@ -132,7 +146,7 @@ class Recovery:
         scores = [self._watch.slow_score(store) for store in evicted]
         if not self._may_readmit or not scores or self._watch.stores is None or max(scores) >= SLOW_SCORE:
             return ()
-        await self._lookout.readmit()
+        await self._watch.lookout.readmit()
         await self._pause(_AFTER_READMISSION_NS)
         return evicted
 

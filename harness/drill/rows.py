@@ -1,13 +1,12 @@
 """Carries out the rows of a drill: the baseline, and then each failure alone."""
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.drill import Lookout, Watch
+from quorumquake.cluster.api.drill import Watch
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -16,7 +15,6 @@ from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.drill.failures import WARM_UP_NS, plain_kind, scaled, why_no_majority
-from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.player import Played, Player
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
@@ -45,7 +43,6 @@ class Rows:
         self,
         run: Run,
         clock: Clock,
-        lookout: Lookout,
         watch: Watch,
         *,
         player: Player,
@@ -57,19 +54,18 @@ class Rows:
         self._disaster = disaster
         self._run = run
         self._clock = clock
-        self._lookout = lookout
         self._watch = watch
         self._player = player
         self._service = service
         self._pace = pace
         self._record = record
-        self._recovery = Recovery(run, clock, lookout, watch, service)
+        self._recovery = Recovery(run, clock, watch, service)
         self._topology = Topology.of(run.cluster.nodes, (), ())
         self._hosts = facilities_of(run.cluster).hosts
 
     async def carry_out(self, plan: DrillPlan, of_clients: Mapping[str, str], on_row: Callable[[str], None]) -> None:
         """Carry out all rows, or skip them. ``on_row`` gets the title of each, and the record gets ``of_clients``."""
-        self._timers, settings = await self._lookout.timers()
+        self._timers, settings = await self._watch.lookout.timers()
         titles = {row.name: row.title for row in plan.rows}
         digests = {row.name: row.digest for row in plan.rows if row.digest}
         self._record(
@@ -118,7 +114,7 @@ class Rows:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""
         await self._await_rest()
         if self._disaster:
-            await self._disaster.carry_out(title, self._lookout, self._watch, self._recovery)
+            await self._disaster.carry_out(title, self._watch, self._recovery)
             return ""
         steps = scaled(row, self._topology, self._timers, RowOptions.read(self._run.features.spec).failure_time_s)
         if reason := why_no_majority(steps, min(len(region.voters) for region in self._watch.regions)):
@@ -207,21 +203,8 @@ class Rows:
 
     async def _play(self, steps: Sequence[PlannedFault]) -> tuple[Played, list[Forced]]:
         """Carry out the steps. Also return when they left the cluster no way to serve."""
-        nemesis = self._run.nemesis
-        assert nemesis is not None
-        majorities = Majorities(
-            nemesis,
-            self._watch,
-            self._clock,
-            self._topology.pds,
-            self._recovery.catch_up_of,
-            sites=facilities_of(self._run.cluster).sites,
-        )
-        async with asyncio.TaskGroup() as group:
-            following = group.create_task(majorities.follow())
-            played = await self._player.play(steps)
-            following.cancel()
-        return played, majorities.forced
+        async with self._recovery.forced_times() as forced:
+            return await self._player.play(steps), forced
 
     def _why_in_force(self) -> str:
         nemesis = self._run.nemesis

@@ -5,7 +5,9 @@ from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from quorumquake.checkers.drill.attempts import NamesAccounts
 from quorumquake.cluster.api.drill import SeenRegion
+from quorumquake.harness.core.op import DUE, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 
 WINDOW_NS: Final = 10 * SECOND  # as long as a heartbeat of a store, so PD's view is then newer than the repair
@@ -29,6 +31,11 @@ class ServiceLevel:
         self._recent: deque[Payment] = deque()
         self._usual: Counter[int] = Counter()
         self._baseline_ns = WINDOW_NS
+
+    def observe(self, op: Op, workload: NamesAccounts) -> None:
+        """Take an entry of a client, and count it if it completes a payment."""
+        if op.f == "transfer" and op.type != INVOKE:
+            self.note(Payment(op.time, op.value[DUE], workload.keys_used_by(op)[0], op.type == OK))
 
     def note(self, payment: Payment) -> None:
         """Count a payment."""

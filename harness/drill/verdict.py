@@ -34,9 +34,10 @@ def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool
         words = f"Unknown{where}: {'; '.join(gaps)}"
     else:
         words = _of_runs([repeat for repeat in drill.repeats if repeat.code == of_runs], len(drill.repeats), where)
-    first, *others = (run for repeat in drill.repeats for run in repeat.runs)
-    names_loss = not others and words == first.headline and first.permitted_loss
-    return code, "; ".join(filter(None, (words, "" if names_loss else loss_phrase(drill.repeats))))
+        first, *others = (run for repeat in drill.repeats for run in repeat.runs)
+        if first.permitted_loss and first.verdict != "failed" and not others:  # its headline names the loss
+            return code, words
+    return code, "; ".join(filter(None, (words, loss_phrase(drill.repeats))))
 
 
 def _gap(drill: DrillResult) -> str:

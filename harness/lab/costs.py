@@ -13,10 +13,10 @@ from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.capabilities.lab import LabOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.op import DUE, INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import SECOND, Clock
-from quorumquake.harness.drill.service import WINDOW_NS, Payment, ServiceLevel
+from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import CheckCase, WatchesCluster
 from quorumquake.harness.feature.services import AmendsSnapshots, ChoosesWatchedKeys
 from quorumquake.harness.lab.costs_so_far import CostsSoFar
@@ -112,9 +112,8 @@ class LabCosts(RecordedCheck, ChoosesWatchedKeys, AmendsSnapshots):
                 self._so_far.observe(op)
                 if op.process == NEMESIS:
                     self._observe_nemesis(op)
-                elif op.f == "transfer" and op.type != INVOKE:
-                    accounts = self._workload.keys_used_by(op)[0]
-                    self._service.note(Payment(op.time, op.value[DUE], accounts, op.type == OK))
+                else:
+                    self._service.observe(op, self._workload)
 
     def _observe_nemesis(self, op: Op) -> None:
         was_calm = not self._groups.open

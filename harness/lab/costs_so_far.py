@@ -70,9 +70,8 @@ class CostsSoFar:
         course = self._course()
         if (times := course.baselines(time_ns).get(course.rate_at(time_ns).rate)) is None:
             return None
-        payments, (begin, end) = self._recent.attempts("transfer"), times
-        is_usual = payments.is_ok & (payments.due >= begin) & (payments.due < end)
-        return payments.accounts[is_usual].ravel().tolist(), end - begin
+        begin, end = times
+        return self._recent.attempts("transfer").due_in(begin, end).served_accounts(), end - begin
 
     def costs(self) -> list[Cost]:
         """Return the latest costs. They are measured about once a second, and less often if that takes long."""

@@ -8,10 +8,8 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.lab.costs import fault_id
 from quorumquake.cluster.api.drill import Watch
-from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.op import HEAL_ALL, Op
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.drill.majorities import Majorities
 from quorumquake.harness.drill.recovery import Recovery, servers_hit
 from quorumquake.harness.drill.service import WINDOW_NS, ServiceLevel
 from quorumquake.harness.feature import Run
@@ -56,22 +54,14 @@ class Groups:
 
     async def follow(self, clock: Clock, watch: Watch) -> NoReturn:
         """Run until cancelled. ``watch`` must be polling."""
-        run = self._run
-        assert run.nemesis is not None
         self._clock = clock
-        self._recovery = Recovery(run, clock, watch.lookout, watch, self._service)
+        self._recovery = Recovery(self._run, clock, watch, self._service)
         await self._recovery.note_usual()
-        sites = facilities_of(run.cluster).sites
         while True:
             await self._has_changed.wait()
-            majorities = Majorities(
-                run.nemesis, watch, clock, self._topology.pds, self._recovery.catch_up_of, sites=sites
-            )
-            async with asyncio.TaskGroup() as tasks:
-                following = tasks.create_task(majorities.follow())
+            async with self._recovery.forced_times() as forced:
                 while self.open:
-                    await self._until_next_step(majorities.forced)
-                following.cancel()
+                    await self._until_next_step(forced)
 
     async def _until_next_step(self, forced_so_far: Sequence[Forced]) -> None:
         """Wait until the nemesis acts again, or until the cluster has recovered."""

@@ -166,12 +166,9 @@ class _Judge:
         """Mark the transfers for whose regions the second site lacked some entries, but fewer than TiKV allows."""
         struck, books = self._record.struck, self._books
         assert struck is not None
-        placement = next(
-            (snapshot for snapshot in reversed(self._record.snapshots) if snapshot.time <= struck.time), None
-        )
-        if placement is None or max(books.sources.max(initial=0), books.targets.max(initial=0)) >= len(
-            placement.of_accounts
-        ):
+        placement = self._record.regions_at(struck.time)
+        highest = max(books.sources.max(initial=0), books.targets.max(initial=0))
+        if placement is None or highest >= len(placement.of_accounts):
             return np.zeros(len(books.sources), bool)
         gaps = np.array([struck.gaps.get(region, struck.allowed_gap) for region in placement.of_accounts], np.int64)
         larger = np.maximum(gaps[books.sources], gaps[books.targets])

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, NoReturn, cast
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.drill import Lookout, Watch
+from quorumquake.cluster.api.drill import Watch
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv.pd.two_sites import members_among, stores_among
 from quorumquake.cluster.tikv.settings.timers import positive_number
@@ -26,6 +26,7 @@ from quorumquake.harness.drill.disaster.options import FLUSH, HEARTBEAT, LINK_DO
 from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude
 from quorumquake.harness.drill.disaster.restore import Backups
 from quorumquake.harness.drill.disaster.runbook import Abandoned, Runbook
+from quorumquake.harness.drill.player import Player
 from quorumquake.harness.drill.recovery import Recovery
 from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.disaster_entries import Recovered, Struck
@@ -50,7 +51,7 @@ class Course:
         holds_load: whether the payments are paused.
     """
 
-    def __init__(self, run: Run, name: str, injector: DisasterFaults) -> None:
+    def __init__(self, run: Run, name: str, player: Player) -> None:
         self._run = run
         self._spec = run.features.spec
         self._name = name
@@ -63,7 +64,7 @@ class Course:
         self._near, self._far = self._sides()
         self._stack = contextlib.AsyncExitStack()
         self._tasks: list[asyncio.Task[NoReturn]] = []
-        self.injector = injector
+        self.injector = DisasterFaults(player)
         self.holds_load = False
         if self._disaster.is_final:
             self._workload.expect_disaster()
@@ -111,7 +112,7 @@ class Course:
             if isinstance(ended, Exception):
                 raise ended
 
-    async def carry_out(self, title: str, lookout: Lookout, watch: Watch, recovery: Recovery) -> None:
+    async def carry_out(self, title: str, watch: Watch, recovery: Recovery) -> None:
         """Run the prelude, the disaster and the recovery, and record them. Raise NotApplicable if the prelude fails."""
         cluster = self._cluster
         stores = stores_among(list(cluster.hosts))
@@ -125,7 +126,7 @@ class Course:
             raise
         self._run.watcher.say(title)
         if self._disaster.is_final:
-            gaps = await lacking_entries(self._far, watch, lookout) if self._states else {}
+            gaps = await lacking_entries(self._far, watch) if self._states else {}
             ended = await self._lose_for_good(moment, gaps, recovery)
         else:
             ended = await self._lose_second_site(moment, recovery)

@@ -41,10 +41,10 @@ def test_only_harm_to_the_second_site_excuses_a_stall(effect, second_site, is_ex
 )
 def test_a_row_waits_for_sync_and_for_the_preferred_leader_of_pd(state, leader, ready_s):
     loop, watch = VirtualLoop(), watch_in(state)
-    watch.pd_leader = leader
+    watch.pd_leader, watch.lookout = leader, None
     cluster = SimpleNamespace(nodes=(), deterministic=True, facilities=lambda: Facilities(preferred_members=("pd1",)))
     spec = SimpleNamespace(cluster_choice=SimpleNamespace(owned=False))
     run = SimpleNamespace(cluster=cluster, features=SimpleNamespace(spec=spec))
     loop.call_later(10, lambda: vars(watch).update(sync_state=state and "sync", pd_leader="pd1"))
-    assert not loop.run_until_complete(Recovery(run, loop, None, watch, None).before_baseline())
+    assert not loop.run_until_complete(Recovery(run, loop, watch, None).before_baseline())
     assert loop.now() // SECOND == ready_s
