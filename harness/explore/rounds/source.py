@@ -32,10 +32,12 @@ from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.registry import FAILPOINTS
 from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.document.model import LONGEST_TEXT
+from quorumquake.reports.document.wrapping import COLUMNS, first_sentences
 from quorumquake.reports.terminal.console import say
 from quorumquake.reports.words.known_matches import entries_of
 
-_SENTENCE: Final = 600  # characters
+_LINES: Final = 5  # of an explanation between the rounds; the report has the rest
 _FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round
 
 
@@ -108,7 +110,7 @@ class Rounds(Source[RoundResult]):
         if recipe.component:
             say(f"  for {recipe.component}")
         if recipe.purpose:
-            say(f"  {printable(recipe.purpose, _SENTENCE)}")
+            say(f"  {_in_short(recipe.purpose)}")
         return partial(run_round, order)
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:
@@ -185,11 +187,15 @@ class Rounds(Source[RoundResult]):
         if ended.crowding:
             say(f"  the machine was crowded: {ended.crowding}")
         for finding in ended.findings:
-            say(f"  {finding.name}: {printable(finding.summary)}")
+            say(f"  {finding.name}: {_in_short(finding.summary)}")
             if finding.recognised:
-                say(f"  {printable(finding.recognised.sentence, _SENTENCE)}")
+                say(f"  {printable(finding.recognised.sentence, LONGEST_TEXT)}")
         for entry in entries_of([ended.known]):
             if entry.covers:
                 say(f"  accepted: {entry.name}")
         if ended.folder:
             say(f"  kept in {self._folder / ended.folder}")
+
+
+def _in_short(text: str) -> str:
+    return printable(first_sentences(text, COLUMNS, _LINES), LONGEST_TEXT)
