@@ -356,7 +356,7 @@ class LongHistory(History):
     n = _on_first_use("n")
     time = _on_first_use("time")
     times = _on_first_use("times")
-    dialect = _on_first_use("dialect")
+    named_clients = _on_first_use("named_clients")
     process = _on_first_use("process")
     type = _on_first_use("type")
     f = _on_first_use("f")

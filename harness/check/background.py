@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import select
 import socket
 import time
 from collections import deque
@@ -96,12 +95,8 @@ class BackgroundChecks:
         child = self._child
         if not self._jobs or child is None:
             return
-        waiting = select.poll()
-        waiting.register(child.connection, select.POLLIN)
-        if not waiting.poll(timeout_s * 1000):
-            return
         try:
-            outcomes = [msgspec.json.decode(each, type=EpochOutcome) for each in child.receive(1)]
+            outcomes = [msgspec.json.decode(each, type=EpochOutcome) for each in child.receive(timeout_s)]
         except EOFError:
             outcomes = [EpochOutcome(error="its process was killed, perhaps because the memory was exhausted")]
         for outcome in outcomes:

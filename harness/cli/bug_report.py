@@ -4,7 +4,7 @@ import contextlib
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorumquake.checkers.run.server_exits import CRASH
 from quorumquake.harness.check.findings import finding_of
@@ -176,16 +176,11 @@ def _report_run(folder: Path, out: Path, announcer: Announcer, *, with_cluster_d
         with_findings = {each.check for each in results.advisories() if each.found}
         leading = [each.record for each in checks if issubclass(each, AdvisoryCheck) and each.name in with_findings]
         copy.fill(invalid_epochs(results)[:REPORTED], [each.record for each in checks], leading)
-        return _write_from_copy(copy, spec, out, results, _description(source), announcer=announcer)
-
-
-def _description(folder: RunFolder) -> dict[str, Any]:
-    found = read_description(folder)
-    return found if isinstance(found, dict) else {}
+        return _write_from_copy(copy, spec, out, results, source, announcer=announcer)
 
 
 def _write_from_copy(
-    copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, cluster: dict[str, Any], *, announcer: Announcer
+    copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, source: RunFolder, *, announcer: Announcer
 ) -> _Written:
     """Write both files. Only the advice on where to file them uses the uncleaned ``whole``."""
     for name in (SPEC, RESULTS):
@@ -195,6 +190,7 @@ def _write_from_copy(
     story = _report_copy(copy, spec, results)
     position = results.anomalies().index(leading_anomaly(results)) if results.anomalies() else 0
     anomaly, cleaned = ((each.anomalies() or each.only_reported())[position] for each in (whole, results))
+    cluster = found if isinstance(found := read_description(source), dict) else {}
     tracker = tracker_of(whole, anomaly, spec.library.name if spec.library else spec.client, cluster)
     facts = announcer.with_own_title(issue_facts(copy, spec, results, cleaned))
     if facts.shrunk:

@@ -25,20 +25,23 @@ from quorumquake.harness.config.option_types import (
     ZONES,
     OptionType,
 )
-from quorumquake.harness.config.options import CERTIFICATES, RUN, SERVERS
+from quorumquake.harness.config.options import CERTIFICATES, RUN, run_options
 from quorumquake.harness.config.output_kinds import JUNIT, MARKDOWN, SCENARIO, OutputKind
 from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.config.small_limits import SMALL_LIMITS
 from quorumquake.harness.core.errors import ExitCode, UsageError
-lazy from quorumquake.harness.cli.page_commands import watch
 lazy from quorumquake.harness.config.given_options import read_file
+lazy from quorumquake.harness.live.server import with_page
+lazy from quorumquake.harness.records.orders import Address
 lazy from quorumquake.harness.run import binaries
 lazy from quorumquake.harness.run.shared_options import shared_options
 lazy from quorumquake.harness.stored.own_code import naming
+lazy from quorumquake.reports.terminal.console import say
 
 Command = Callable[..., ExitCode]
 
+PATH: Final = click.Path(path_type=Path)
 # Their values are lists with commas. If the user repeats such an option, the command gets all its lists.
 LISTS: Final = (NAMES, SEEDS, COLUMNS, PRELUDE, PRELOAD, ROUND_TRIPS, SMALL_LIMITS, ZONES)
 
@@ -78,7 +81,7 @@ def takes_with_file(
     def decorate(command: Command) -> Command:
         @functools.wraps(command)
         def call(typed: dict[str, Any], config: Path | None, **arguments: Any) -> ExitCode:
-            file = read_config(config)
+            file = read_file(config)
             if parse_cluster(file.get("cluster", SIMULATED)).kind in ignored_clusters:
                 file.pop("cluster", None)
             return command(typed=with_shared(typed, file, known, usual_cluster), **arguments)
@@ -97,15 +100,7 @@ def names_workloads(command: Command) -> Command:
             return command(**arguments)
 
     help_ = "Import this workload, although you have not run it here; may be repeated."
-    return click.option(
-        "--workload",
-        "named",
-        cls=GroupedOption,
-        heading=Group.GENERAL,
-        metavar="MODULE:CLASS",
-        multiple=True,
-        help=help_,
-    )(call)
+    return click.option("--workload", "named", metavar="MODULE:CLASS", multiple=True, help=help_)(call)
 
 
 def watchable(out_in_file: Callable[..., str | None] = lambda **_: None) -> Callable[[Command], Command]:
@@ -127,16 +122,16 @@ def watchable(out_in_file: Callable[..., str | None] = lambda **_: None) -> Call
             if typed.get("scheduler") or parse_cluster(typed.get("cluster", SIMULATED)).in_kubernetes:
                 raise UsageError("--watch shows only runs on this machine, so none of --scheduler or on Kubernetes")
             out = Path(typed.get("resume") or typed.get("out") or out_in_file(**arguments) or RUN["out"].default)
-            return watch(functools.partial(command, typed=typed, **arguments), out, port)
+
+            def carry_out(address: Address) -> ExitCode:
+                say(f"watch it at {address.url}")
+                return command(typed=typed, **arguments)
+
+            return with_page(carry_out, out, port=port)
 
         return call
 
     return decorate
-
-
-def read_config(config: Path | None) -> dict[str, Any]:
-    """Return the options in the file of ``--config``, or else in the TOML file of the current folder."""
-    return read_file(config, Path.cwd())
 
 
 def with_shared(
@@ -181,8 +176,7 @@ def _click_option(option: Option) -> Callable[..., Any]:
 
 def path_option(name: str, help_: str, metavar: str = "FILE") -> Callable[..., Any]:
     """Return a decorator that adds an option whose value is a ``Path``. TOML files have no key for such an option."""
-    path = click.Path(path_type=Path)
-    return click.option(name, cls=GroupedOption, heading=Group.GENERAL, metavar=metavar, type=path, help=help_)
+    return click.option(name, metavar=metavar, type=PATH, help=help_)
 
 
 def output_file_option(name: str, kind: OutputKind, help_: str, group: Group = Group.GENERAL) -> Callable[..., Any]:
@@ -199,8 +193,7 @@ def output_file_option(name: str, kind: OutputKind, help_: str, group: Group = G
         kind.require_replaceable(file, f"{name}: ")
         return file
 
-    path = click.Path(path_type=Path)
-    return click.option(name, cls=GroupedOption, heading=group, metavar="FILE", type=path, callback=prepare, help=help_)
+    return click.option(name, cls=GroupedOption, heading=group, metavar="FILE", type=PATH, callback=prepare, help=help_)
 
 
 def dry_run_option(help_: str) -> Callable[..., Any]:
@@ -233,8 +226,8 @@ def with_run_images(typed: dict[str, Any], config: Path | None, *, dry_run: bool
     """Like ``with_images``, for a command that reads its TOML file itself. That file may choose the other server."""
     if not has_binary(typed):
         return typed
-    images = {name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image")}
-    return with_images(with_shared(typed, read_config(config), images), dry_run=dry_run)
+    images = run_options("topology", "version", "pd-image", "kv-image")
+    return with_images(with_shared(typed, read_file(config), images), dry_run=dry_run)
 
 
 CONFIG = path_option("--config", "TOML file with options. [default: quorumquake.toml]")

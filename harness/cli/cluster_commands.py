@@ -36,7 +36,7 @@ from quorumquake.reports.terminal.pace import paced_say
 
 def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Start a cluster, wait until it serves requests, and print the value of ``--cluster`` for it."""
-    options = servers_of(typed, read_file(config, Path.cwd()))
+    options = servers_of(typed, read_file(config))
     cluster = DockerCluster.new(options, name)
     say_notes(cluster.setup.notes())
     _start_to_stay(cluster)
@@ -195,11 +195,8 @@ async def _undo_journal(cluster: DockerCluster, folder: RunFolder) -> list[str]:
     entries = open_entries(folder.journal)
     if not entries:
         return []
-    journal = Journal(folder.journal)
-    try:
+    with contextlib.closing(Journal(folder.journal)) as journal:
         healing = await heal_from_journal(entries, cluster.faults, journal.undone)
-    finally:
-        journal.close()
     for name in healing.undone:
         say(f"undone: {name}")
     return healing.failures

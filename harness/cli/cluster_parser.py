@@ -5,10 +5,10 @@ from typing import Any, Final
 
 import click
 
-from quorumquake.harness.cli.click_options import CONFIG, takes, takes_with_file
+from quorumquake.harness.cli.click_options import CONFIG, PATH, takes, takes_with_file
 from quorumquake.harness.cli.help_layout import CommandGroup
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
-from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS
+from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS, run_options
 from quorumquake.harness.core.errors import ExitCode, UsageError
 lazy from quorumquake.harness.cli import cluster_commands, hosts_commands
 
@@ -30,11 +30,9 @@ def up(**options: Any) -> ExitCode:
 
 
 @cluster.command()
-@click.argument("run", type=click.Path(path_type=Path))
+@click.argument("run", type=PATH)
 @click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
-@takes_with_file(
-    {name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet", "debug-info")}, usual_cluster=NEW_IN_DOCKER
-)
+@takes_with_file(run_options("pd-image", "kv-image", "subnet", "debug-info"), usual_cluster=NEW_IN_DOCKER)
 def restore(**options: Any) -> ExitCode:
     """Start a cluster from the data of an invalid run.
 

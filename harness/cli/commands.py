@@ -99,7 +99,7 @@ def run(
     """
     if jobs is not None and not (seeds or repeat):
         raise UsageError("--jobs needs --seeds or --repeat")
-    file = read_file(config, Path.cwd())
+    file = read_file(config)
     output = output_of({**file, **typed})
     with without_engine(say) if dry_run else nullcontext():
         before = _scenario_or_workload(scenario, workload, typed, file)
@@ -157,7 +157,7 @@ def _scenario_or_workload(
         raise UsageError(f"omit the workload {workload}: the scenario has one")
     if scenario is not None:
         out = {name: file[name] for name in OUT if name in file}
-        return _read_aloud(scenario, out | _shared_with_scenario(scenario, typed, file) | typed)
+        return _open_scenario(scenario, out | _shared_with_scenario(scenario, typed, file) | typed)
     if workload is not None:
         return Scenario(spec_of(workload, typed, file, may_choose_rate=True, may_mix_commits=True))
     raise UsageError("name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them")
@@ -175,7 +175,7 @@ def _shared_with_scenario(path: Path, typed: Mapping[str, Any], file: Mapping[st
     return shared_options(file, {**own, **typed}, accepted)
 
 
-def _read_aloud(path: Path, typed: Mapping[str, Any]) -> Scenario:
+def _open_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     """Read a scenario, and print its notes. Its title or its file names a run without a name."""
     require_own_scenario(path, typed)
     scenario = read_scenario(path, typed)
@@ -276,15 +276,15 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         raise UsageError(
             f"{target} is a search, which shrinks its programs itself: use `{report}`, or name the folder of one run"
         )
-    spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else _stored_spec(RunFolder.open(target), typed)
-    spec = with_typed_credentials(spec, typed)
+    folder = None if target.suffix == ".toml" else RunFolder.open(target)
+    spec = with_typed_credentials(_stored_spec(folder, typed) if folder else _open_scenario(target, typed).spec, typed)
     if not spec.simulated:
-        if target.suffix == ".toml":
+        if folder is None:
             raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")
-        return shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
+        return shrink_real_run(folder, spec, typed, save_scenario)
     if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
         raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
-    if EpochOptions.read(spec).epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
+    if EpochOptions.read(spec).epoch_size or (folder and folder.is_long):
         raise UsageError(
             "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"
         )
@@ -292,8 +292,8 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     spec = dataclasses.replace(
         spec, known="", accepted=(), only_new=False, trace_url=typed.get("trace-url", spec.trace_url)
     )
-    if target.suffix != ".toml":
-        spec = _failing_at_reported(spec, read_results(RunFolder.open(target)))
+    if folder:
+        spec = _failing_at_reported(spec, read_results(folder))
     for note in plan_run(spec).notes:
         say(note)
     found = simulated.shrink(spec, say=paced_say())

@@ -12,6 +12,7 @@ from quorumquake.harness.cli.click_options import (
     CONFIG,
     JUNIT_OPTION,
     MARKDOWN_OPTION,
+    PATH,
     Command,
     dry_run_option,
     has_binary,
@@ -19,7 +20,6 @@ from quorumquake.harness.cli.click_options import (
     names_workloads,
     output_file_option,
     path_option,
-    read_config,
     takes,
     takes_with_file,
     watchable,
@@ -71,12 +71,14 @@ from quorumquake.harness.config.options import (
     RUN,
     SERVERS,
     TRACES,
+    run_options,
 )
 from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, SCENARIO, SOAK_TALLY
 from quorumquake.harness.core.errors import ExitCode, UsageError
 lazy from quorumquake.harness.cli import bug_report as bug_report_command
 lazy from quorumquake.harness.cli import commands, file_commands, history_commands, list_command, report_command
 lazy from quorumquake.harness.compare import command as compare_command
+lazy from quorumquake.harness.config.given_options import read_file
 lazy from quorumquake.harness.explore import search
 lazy from quorumquake.harness.explore.rounds import command as rounds_command
 lazy from quorumquake.harness.explore.simulated import command as simulated_command
@@ -97,9 +99,7 @@ _CREDENTIALS_OF_RUN: Final = frozendict({
     name: option.with_default("that of the run") for name, option in CREDENTIALS.items()
 })
 _TRACES_OF_RUN: Final = frozendict({"trace-url": RUN["trace-url"].with_default("that of the run")})
-_OF_RELEASE: Final = frozendict({
-    name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image", "subnet", "debug-info")
-})
+_OF_RELEASE: Final = run_options("topology", "version", "pd-image", "kv-image", "subnet", "debug-info")
 _REAL_CLUSTER: Final = frozendict({
     "cluster": replace(
         RUN["cluster"],
@@ -163,7 +163,7 @@ def cli() -> None:
 @output_file_option(
     "--save-scenario", SCENARIO, "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT
 )
-@watchable(lambda config, **_: read_config(config).get("out"))
+@watchable(lambda config, **_: read_file(config).get("out"))
 def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     """Test a cluster under faults.
 
@@ -180,7 +180,7 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
 @cli.command(cls=GroupedCommand)
 @click.argument("workload", required=False)
 @takes_with_file(
-    {name: RUN[name] for name in VARIED},
+    run_options(*VARIED),
     {name: RUN[name].with_default("drawn for each run") for name in DRAWN_IN_SIMULATION},
     {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV promises to survive")},
     {"cluster": replace(RUN["cluster"], type=choice(SIMULATED, NEW_IN_DOCKER), help="The cluster to search on.")},
@@ -219,7 +219,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
 
 
 @cli.command(cls=GroupedCommand)
-@click.argument("file", required=False, type=click.Path(path_type=Path))
+@click.argument("file", required=False, type=PATH)
 @takes_with_file(
     _REAL_CLUSTER,
     {
@@ -236,7 +236,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
         ),
         "broken-rules": replace(RUN["broken-rules"], help="Whether a lost lock is only reported, or fails the search."),
     },
-    {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
+    run_options("seed", "known", "only-new", "out"),
     ACCESS,
     GUARDS,
     SERVERS,
@@ -285,10 +285,10 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 
 
 @cli.command()
-@click.argument("file", type=click.Path(path_type=Path))
+@click.argument("file", type=PATH)
 @takes(
-    {name: RUN[name] for name in ("deep", "only-new", *OF_RULES, *ADVISORY)},
-    {"topology": SERVERS["topology"]},
+    run_options("deep", "only-new", *OF_RULES, *ADVISORY),
+    run_options("topology"),
     CLIENT,
     ACCESS,
     HOSTS,
@@ -343,15 +343,12 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 
 @cli.command(cls=GroupedCommand)
 @takes_with_file(
-    {
-        name: RUN[name]
-        for name in ("cluster", *CLIENT, "time-limit", "seed", "bug", "known", "only-new", "out", "upgrade-to", "deep")
-    },
+    run_options("cluster", *CLIENT, "time-limit", "seed", "bug", "known", "only-new", "out", "upgrade-to", "deep"),
     ACCESS,
     HOSTS,
     KUBERNETES,
     GUARDS,
-    {name: RUN[name] for name in ("api-version", "nodes", "latency", "zones", "round-trips", "client-zone")},
+    run_options("api-version", "nodes", "latency", "zones", "round-trips", "client-zone"),
     {"nemesis": replace(RUN["nemesis"], help="With --hosts or k8s://: the faults that you allow.")},
     GUARANTEES,
     KEPT_DATA,
@@ -372,7 +369,7 @@ def guarantees(typed: dict[str, Any], **given: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("url", callback=lambda _context, _parameter, value: DATABASE.read(value, "URL"))
-@takes(ISOLATION, {name: RUN[name] for name in ("reader", "concurrency", "seed", "out")})
+@takes(ISOLATION, run_options("reader", "concurrency", "seed", "out"))
 def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
     """Test each isolation level of an SQL database.
 
@@ -451,7 +448,7 @@ def known(**options: Any) -> ExitCode:
 
 
 @cli.command(cls=GroupedCommand)
-@click.argument("source", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
+@click.argument("source", metavar="RUN_OR_SCENARIO", type=PATH)
 @takes(
     {"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")},
     _CREDENTIALS_OF_RUN,

@@ -8,7 +8,6 @@ import click
 
 from quorumquake.harness.cli.click_options import (
     CONFIG,
-    read_config,
     takes,
     with_shared,
 )
@@ -21,17 +20,19 @@ from quorumquake.harness.config.options import (
     HOSTS,
     OUTPUT,
     RUN,
-    SERVERS,
+    run_options,
 )
 from quorumquake.harness.core.errors import ExitCode, UsageError
 lazy from quorumquake.harness.cli import build_client as build_command
 lazy from quorumquake.harness.cli import hosts_commands, key_commands
 lazy from quorumquake.harness.cli import new as new_command
 lazy from quorumquake.harness.cli.doctor import command as doctor_command
+lazy from quorumquake.harness.config.given_options import read_file
 
 _DOCTOR_CLUSTER: Final = frozendict({
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
 })
+_IMAGES: Final = run_options("version", "pd-image", "kv-image")
 _RAW_KEYS: Final = frozendict({
     "raw-cluster": replace(RUN["raw-cluster"], help="The cluster is for raw keys, so look at those.")
 })
@@ -88,7 +89,7 @@ def new_examples() -> ExitCode:
 
 
 @click.command(cls=Command)
-@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}, OUTPUT)
+@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, _IMAGES, OUTPUT)
 @CONFIG
 def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Examine what works on this machine.
@@ -96,15 +97,14 @@ def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
     With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
     this machine. --version, --pd-image and --kv-image name the images that it looks for. It downloads nothing.
     """
-    file = read_config(config)
+    file = read_file(config)
     if file.get("raw-cluster") and not {**file, **typed}.get("keyspace"):
         if "cluster" in typed:
             raise UsageError(
                 "doctor reads in a transaction, which raw-cluster in the TOML file forbids: omit --cluster"
             )
         file.pop("cluster", None)
-    images = {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}
-    return doctor_command.doctor(with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
+    return doctor_command.doctor(with_shared({}, file, _IMAGES, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
 
 
 @click.command("build-client", cls=Command)
@@ -127,7 +127,7 @@ def build_client(typed: dict[str, Any]) -> ExitCode:
 def hosts(url: str, typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode:
     """Print a draft of the file for --hosts from a running cluster."""
     if url or not options["compose"]:  # a project of Compose needs no address
-        found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_config(config))
+        found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_file(config))
         url, typed = found.get("cluster", ""), {name: found[name] for name in CERTIFICATES if name in found}
     return hosts_commands.draft(url, typed=typed, **options)
 
@@ -142,7 +142,7 @@ def keys(typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode
 
     It touches only keys that look like ours, and never those of a run that is going.
     """
-    typed = with_shared(typed, read_config(config), _DOCTOR_CLUSTER | ACCESS | _RAW_KEYS)
+    typed = with_shared(typed, read_file(config), _DOCTOR_CLUSTER | ACCESS | _RAW_KEYS)
     return key_commands.keys(typed, **options)
 
 

@@ -4,12 +4,10 @@ Each screen must fit into 80 columns and 42 lines; aim for 24 lines.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 
-@dataclass(frozen=True)
-class ShortHelp:
+class ShortHelp(NamedTuple):
     """The choice for one command.
 
     Attributes:
@@ -21,7 +19,7 @@ class ShortHelp:
 
     examples: tuple[str, ...]
     options: tuple[str, ...] = ()
-    briefly: Mapping[str, str] = field(default_factory=dict[str, str])
+    briefly: Mapping[str, str] = frozendict()
     caption: str = "Examples"
 
 

@@ -40,14 +40,14 @@ from quorumquake.harness.config.options import (
     HOSTS,
     KUBERNETES,
     LABELS,
-    RUN,
     SEARCHED,
     SERVERS,
     Output,
+    run_options,
 )
 
 MOST_REPEATS: Final = 100  # of a drill
-GUARDS: Final = frozendict({"raw-cluster": RUN["raw-cluster"]})
+GUARDS: Final = run_options("raw-cluster")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -237,25 +237,20 @@ class DriverTestOptions(Output):
 DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 DRILL: Final = options_of(DrillOptions)
-OF_DISASTERS: Final = frozendict({name: RUN[name] for name in ("link-down", "prelude", "flashback", "short-timers")})
-LOAD_OF_DRILL: Final = (
-    frozendict({name: RUN[name] for name in ("payments", "failure-time", "preload", "two-sites")}) | OF_DISASTERS
-)
+OF_DISASTERS: Final = run_options("link-down", "prelude", "flashback", "short-timers")
+LOAD_OF_DRILL: Final = run_options("payments", "failure-time", "preload", "two-sites") | OF_DISASTERS
 # The options that can change the figures of a drill, which ``compare`` names, and all that its runs take.
 SHAPING_A_DRILL: Final = (
-    frozendict({
-        name: RUN[name]
-        for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")
-    })
-    | {name: RUN[name] for name in ("upgrade-to", "bug", "concurrency", "locks", "commit", "keyspace")}
-    | {name: RUN[name] for name in ("read-from", "staleness")}
+    run_options("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")
+    | run_options("upgrade-to", "bug", "concurrency", "locks", "commit", "keyspace")
+    | run_options("read-from", "staleness")
     | LOAD_OF_DRILL
     | CLIENT
     | SERVERS
 )
 OF_DRILLS_RUNS: Final = (
     SHAPING_A_DRILL
-    | {name: RUN[name] for name in ("seed", "known", "only-new", "client-anomalies", "out", "no-keep-data")}
+    | run_options("seed", "known", "only-new", "client-anomalies", "out", "no-keep-data")
     | LABELS
     | GUARDS
     | ADVISORY
@@ -274,13 +269,10 @@ JOBS: Final = frozendict({
         EXPLORE["jobs"], help="Runs side by side in Docker; auto: as many as cores and memory allow. [default: 1]"
     )
 })
-OF_RULES: Final = frozendict({name: RUN[name] for name in ("record-messages", "broken-rules")})
+OF_RULES: Final = run_options("record-messages", "broken-rules")
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = (
-    frozendict({
-        name: RUN[name]
-        for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
-    })
+    run_options("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
     | {name: option for name, option in SEARCHED.items() if option.needs == DOCKER}
     | OF_RULES
     | OF_LOCKSTEP
@@ -290,26 +282,24 @@ ONLY_IN_ROUNDS: Final = (
 FIXED_IN_ROUNDS: Final = (
     ONLY_IN_ROUNDS
     | SEARCHED
-    | {
-        name: RUN[name]
-        for name in ("nemesis", "locks", "commit", "read-from", "staleness", "concurrency", "workload-opt")
-    }
+    | run_options("nemesis", "locks", "commit", "read-from", "staleness", "concurrency", "workload-opt")
 )
 DRAWN_IN_SIMULATION: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
-FIXED_IN_SIMULATION: Final = frozendict({
-    name: RUN[name] for name in ("nemesis", *DRAWN_IN_SIMULATION, "bug", "workload-opt")
-}) | {name: option for name, option in SEARCHED.items() if name not in ONLY_IN_ROUNDS}
+FIXED_IN_SIMULATION: Final = run_options("nemesis", *DRAWN_IN_SIMULATION, "bug", "workload-opt") | {
+    name: option for name, option in SEARCHED.items() if name not in ONLY_IN_ROUNDS
+}
 SHRINK: Final = options_of(ShrinkOptions)
 ONLY_FOR_REAL_RUNS: Final = (
     SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
 )
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
-FIXED_IN_FUZZ: Final = frozendict({
-    **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
-    **{name: RUN[name] for name in ("nemesis", "broken-rules")},
-    **{name: FUZZ[name] for name in ("with", "without", "extremes", "change-feed", "requests", "against", "changes")},
-    **SERVERS,
-})
+FIXED_IN_FUZZ: Final = (
+    run_options(
+        "cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new", "nemesis", "broken-rules"
+    )
+    | {name: FUZZ[name] for name in ("with", "without", "extremes", "change-feed", "requests", "against", "changes")}
+    | SERVERS
+)
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 BINARIES: Final = options_of(BinaryOptions)
 CHECK: Final = options_of(CheckOptions) | {

@@ -48,15 +48,16 @@ def read_options(
     return result
 
 
-def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
+def read_file(explicit: Path | None, folder: Path | None = None) -> dict[str, Any]:
     """Read the options from a TOML file; return an empty dict if there is none.
 
     The first that exists counts: ``explicit`` (from ``--config``), ``quorumquake.toml`` in ``folder``, the table
-    ``[tool.quorumquake]`` of ``pyproject.toml`` there.
+    ``[tool.quorumquake]`` of ``pyproject.toml`` there. ``folder`` is by default the current one.
 
     Raises:
         UsageError: the file is missing or not TOML, or an option in it is wrong.
     """
+    folder = folder or Path.cwd()
     own = folder / "quorumquake.toml"
     project = folder / "pyproject.toml"
     path = explicit or (own if own.is_file() else project)
@@ -111,24 +112,22 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
         raise UsageError("--trace-url needs --target: only requests to a service have traces")
     if cluster.kind == "docker" and "cluster" in typed and "keyspace" not in typed:
         chosen.pop("keyspace", None)  # the keyspace in the file belongs to another cluster
-    version_in_file = None
     if cluster.new_servers:
-        version_in_file = api_version_in_files(chosen)
-        chosen |= _api_version_options(chosen, version_in_file)
+        chosen |= _api_version_options(chosen)
     fields = fields_of(RUN, chosen, cluster)
     if fields["mapping"]:
         fields["workload_options"] = {**fields["workload_options"], "mapping": read_text(Path(fields["mapping"]))}
     fields["seed"] = secrets.randbits(32) if fields["seed"] is None else fields["seed"]
-    return {**fields, "docker": _docker_options(chosen, version_in_file) if cluster.new_servers else None}
+    return {**fields, "docker": docker_options(chosen) if cluster.new_servers else None}
 
 
-def _api_version_options(chosen: Mapping[str, Any], version_in_file: Any) -> dict[str, Any]:
+def _api_version_options(chosen: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options that let new servers and their clients agree on the API version.
 
     Raises:
         UsageError: a keyspace is not possible.
     """
-    version = chosen.get("api-version") or version_in_file
+    version = chosen.get("api-version") or _api_version_in_files(chosen)
     if not (keyspace := chosen.get("keyspace")):
         return {"keyspace": DEFAULT_KEYSPACE} if version == 2 and "api-version" not in chosen else {}
     if not re.fullmatch(r"[A-Za-z0-9_-]{1,20}", keyspace):
@@ -138,7 +137,7 @@ def _api_version_options(chosen: Mapping[str, Any], version_in_file: Any) -> dic
     return {} if version else {"api-version": 2}
 
 
-def api_version_in_files(chosen: Mapping[str, Any]) -> Any:
+def _api_version_in_files(chosen: Mapping[str, Any]) -> Any:
     """Return ``storage.api-version`` of ``--kv-config``, or else of ``--topology``; None if nothing sets it."""
     files = [read_settings(chosen["kv-config"])] if chosen.get("kv-config") else []
     files += [chosen["topology"].tikv] if chosen.get("topology") else []
@@ -189,11 +188,7 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     Raises:
         UsageError: the subnet is too small, or the file of ``--kv-config`` is not TOML.
     """
-    return _docker_options(chosen, api_version_in_files(chosen))
-
-
-def _docker_options(chosen: Mapping[str, Any], version_in_file: Any) -> DockerOptions:
-    version = chosen.get("api-version")
+    version, version_in_file = chosen.get("api-version"), _api_version_in_files(chosen)
     has_keyspaces = (version or version_in_file) == 2
     options = DockerOptions(
         **fields_of(SERVERS, chosen),

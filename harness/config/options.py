@@ -22,6 +22,7 @@ from quorumquake.harness.config.option_table import (
     SIM,
     SQL,
     TIKV,
+    Option,
     check_option,
     cluster_option,
     fault_option,
@@ -449,32 +450,33 @@ _DECLARED: Final = frozendict({name: option for group in _GROUPS for name, optio
 RUN: Final = (
     frozendict({name: option for name, option in options_of(RunOptions).items() if name not in _DECLARED}) | _DECLARED
 )
-SEARCHED: Final = frozendict({
-    name: RUN[name] for declaration in CAPABILITIES.values() for name in declaration.searched
-})
-RESERVED: Final = tuple(name for declaration in CAPABILITIES.values() for name in declaration.reserved)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
+IN_FILE: Final = frozendict({**RUN, **SERVERS, **OUTPUT})
+
+
+def run_options(*names: str) -> frozendict[str, Option]:
+    """Return the options of a run or of its servers that have these names."""
+    return frozendict({name: IN_FILE[name] for name in names})
+
+
+SEARCHED: Final = run_options(*(name for declaration in CAPABILITIES.values() for name in declaration.searched))
+RESERVED: Final = tuple(name for declaration in CAPABILITIES.values() for name in declaration.reserved)
 ADVISORY: Final = frozendict({name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL})
-OUT: Final = frozendict({"out": RUN["out"]})
-LABELS: Final = frozendict({name: RUN[name] for name in ("name", "note")})  # they change nothing in a run
-KEPT_DATA: Final = frozendict({"no-keep-data": RUN["no-keep-data"]})
-CREDENTIALS: Final = frozendict({  # a run stores only a part
-    name: RUN[name] for name in ("target", "mapping", "workload-opt")
-})
-TRACES: Final = frozendict({"trace-url": RUN["trace-url"]})
-HOSTS: Final = frozendict({"hosts": RUN["hosts"]})
+OUT: Final = run_options("out")
+LABELS: Final = run_options("name", "note")  # they change nothing in a run
+KEPT_DATA: Final = run_options("no-keep-data")
+CREDENTIALS: Final = run_options("target", "mapping", "workload-opt")  # a run stores only a part
+TRACES: Final = run_options("trace-url")
+HOSTS: Final = run_options("hosts")
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
-CLIENT: Final = frozendict({  # together they choose the library
-    name: RUN[name] for name in ("client", "client-source", "driver")
-})
+CLIENT: Final = run_options("client", "client-source", "driver")  # together they choose the library
 # The options that start a program or a build, each with the placeholder that it has if it comes from a file.
 RUNNING_CODE: Final = frozendict({name: RUN[name].type.metavar for name in ("client-source", "driver")})
-KUBERNETES: Final = frozendict({name: RUN[name] for name in ("context", "image")})
-KNOWN: Final = frozendict({"known": RUN["known"]})
-CERTIFICATES: Final = frozendict({name: RUN[name] for name in ("cacert", "cert", "key")})
-ACCESS: Final = frozendict({**CERTIFICATES, "keyspace": RUN["keyspace"]})
-IN_FILE: Final = frozendict({**RUN, **SERVERS, **OUTPUT})
+KUBERNETES: Final = run_options("context", "image")
+KNOWN: Final = run_options("known")
+CERTIFICATES: Final = run_options("cacert", "cert", "key")
+ACCESS: Final = run_options(*CERTIFICATES, "keyspace")
 
 
 def without_programs(from_file: Mapping[str, Any]) -> dict[str, Any]:

@@ -9,7 +9,7 @@ import msgspec
 from quorumquake.harness.core.anomaly import Anomaly as Anomaly  # noqa: PLC0414 (a verdict comes with its parts)
 from quorumquake.harness.core.anomaly import Edge as Edge  # noqa: PLC0414
 from quorumquake.harness.core.anomaly import FaultSpan as FaultSpan  # noqa: PLC0414
-from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.errors import ExitCode
 
 Validity = bool | Literal["unknown"]
 
@@ -176,7 +176,4 @@ def code_of(valid: Validity) -> ExitCode:
 
 def exit_code(valid: Validity, *, interrupted: bool) -> ExitCode:
     """Return the exit code of a run. An anomaly takes precedence over an interruption."""
-    codes = [code_of(valid)]
-    if interrupted:
-        codes.append(ExitCode.INTERRUPTED)
-    return worst_code(codes)
+    return ExitCode.INTERRUPTED if interrupted and valid is not False else code_of(valid)

@@ -42,7 +42,7 @@ def run_gate(
     Raises:
         UsageError: the file cannot be read, something in it is wrong, or nothing names a cluster.
     """
-    gate, shared = read_gate(path), read_file(config, Path.cwd())
+    gate, shared = read_gate(path), read_file(config)
 
     def plan() -> Suite:
         try:

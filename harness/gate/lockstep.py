@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.config.command_options import FUZZ
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
-from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.config.options import RUN, SERVERS, run_options
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import length
 from quorumquake.harness.core.time import SECOND
@@ -21,7 +21,7 @@ from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.terminal.console import say
 
 _KEYS: Final = frozendict({
-    **{name: RUN[name] for name in ("time-limit", "keyspace")},
+    **run_options("time-limit", "keyspace"),
     **{name: FUZZ[name] for name in ("changes", "with", "without")},
     "kv": SERVERS["kv"],
 })

@@ -38,7 +38,7 @@ class History:
         n: the number of entries.
         time: nanoseconds since the start of the run (int64); never decreases.
         times: the times in the file if they do decrease (int64), with -1 where it has none; otherwise None.
-        dialect: how a file of another tool names its clients; None if they have numbers.
+        named_clients: the number of each client that has a name in the file of another tool.
         process: the number of the process (int64); ``NEMESIS_CODE`` for the nemesis.
         type: 0 invoke, 1 ok, 2 fail, 3 info (int8).
         f: the name of the operation as a position in ``f_names`` (int32).
@@ -67,7 +67,7 @@ class History:
         self.type: Codes = np.concatenate([chunk.columns.pop("type") for chunk in chunks], dtype=np.int8)
         self.time = _join(chunks, "time")
         self.times: Longs | None = None
-        self.dialect = source.dialect
+        self.named_clients = source.named_clients
         if form.foreign:
             given = self.time
             self.time = np.maximum.accumulate(np.maximum(given, 0))

@@ -13,8 +13,7 @@ import os
 from array import array
 from collections.abc import Callable
 from pathlib import Path
-from types import TracebackType
-from typing import Final, Protocol, Self
+from typing import Final, Self
 
 import msgspec
 
@@ -43,18 +42,6 @@ class Prepared(msgspec.Struct):
     op: Op
     rest: bytes
     encoded: tuple[array[int], array[int]]
-
-
-class Records(Protocol):
-    """A recorder that works in two steps: it encodes an operation first, and writes it once its time is known."""
-
-    def prepare(self, op: Op) -> Prepared:
-        """Validate and encode an operation for ``append``."""
-        ...
-
-    def append(self, prepared: Prepared, time: int) -> Op:
-        """Write the next operation with this ``time``, and return it with its index."""
-        ...
 
 
 class MemoryRecorder:
@@ -205,9 +192,7 @@ class Recorder(MemoryRecorder):
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, error_type: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 

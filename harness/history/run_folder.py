@@ -28,19 +28,14 @@ COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
 REQUESTS = "requests.bin"
 MESSAGES = "messages.bin"
-EXITS = "exits.json"
-REACH = "reach.json"
-RECORDS = "records.json"
 CLIENTS = "clients.log"
 LOGS = "logs"
-ORIGIN = "origin.json"
 RESULTS = "results.json"
 REPORT = "report.html"
 FUZZ_RESULT = "fuzz.json"  # in a folder of ``fuzz``
 LATEST = "latest"
 EPOCHS = "epochs"
 DATA = "data"
-DATA_INDEX = "data.json"
 
 
 DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
@@ -62,17 +57,17 @@ class RunFolder:
         self.journal = path / JOURNAL
         self.requests = path / REQUESTS
         self.messages = path / MESSAGES
-        self.exits = path / EXITS
-        self.reach = path / REACH
-        self.records = path / RECORDS
+        self.exits = path / "exits.json"
+        self.reach = path / "reach.json"
+        self.records = path / "records.json"
         self.clients = path / CLIENTS
         self.logs = path / LOGS
-        self.origin = self.logs / ORIGIN
+        self.origin = self.logs / "origin.json"
         self.results = path / RESULTS
         self.report = path / REPORT
         self.epochs = path / EPOCHS
         self.data = path / DATA
-        self.data_index = path / DATA_INDEX
+        self.data_index = path / "data.json"
 
     @property
     def is_long(self) -> bool:

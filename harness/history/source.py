@@ -13,9 +13,9 @@ import stat
 import tempfile
 import weakref
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import numpy as np
 
@@ -28,26 +28,20 @@ _BLOCK: Final = 1 << 20
 _NEWLINE: Final = 10
 
 
-class ClientNames(NamedTuple):
-    """The number of each client that has a name in its file."""
-
-    clients: dict[str, int]
-
-
 class Source:
     """An open history file. It is closed when this object is garbage collected.
 
     Attributes:
         numbers: what messages call each entry, if the file had to be translated.
         implied: which entries of a translation are invocations that the file does not have.
-        dialect: how it names its clients.
+        named_clients: the number of each client that has a name in the file.
         mapping: how a table was read, as a value of ``--columns``.
         is_literal: see ``Given``.
     """
 
     numbers: Longs | None = None
     implied: Mask | None = None
-    dialect: ClientNames | None = None
+    named_clients: Mapping[str, int] = frozendict()
     mapping = ""
     is_literal = False
 

@@ -256,11 +256,6 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
 
 def why_unsupported(workload: Workload | type[Workload], cluster: Cluster) -> str:
     """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
-    return missing_capability(workload, cluster.capabilities())
-
-
-def missing_capability(workload: Workload | type[Workload], capabilities: Mapping[str, Capability]) -> str:
-    """Return the reason for the first capability that a workload needs and does not get; empty if it gets all."""
+    capabilities = cluster.capabilities()
     found = [capabilities.get(need, _UNLISTED.get(need, _NO_SERVICE)) for need in traits_of(workload).needs]
-    lacking = [capability for capability in found if not capability.available]
-    return lacking[0].reason if lacking else ""
+    return next((capability.reason for capability in found if not capability.available), "")

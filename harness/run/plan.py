@@ -14,7 +14,7 @@ import msgspec
 
 from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.coverage import modes_missed
-from quorumquake.cluster.api import Capability, Cluster
+from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import (
@@ -45,7 +45,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.asked import can_mix_commits, read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.chosen_driver import driver_of
-from quorumquake.harness.run.clusters import make_cluster, missing_capability
+from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.credentials import with_credentials
 from quorumquake.harness.run.fault_planning import (
     limit_to_hosts,
@@ -119,7 +119,7 @@ def plan_run(spec: RunSpec) -> Plan:
         require_access(spec.used_library, Access.of(spec))
     quick_elections = any(feature.has_quick_elections for feature in features.all(TunesElections))
     cluster = make_cluster(spec, quick_elections=quick_elections, system=system)
-    _require_support(spec, workload, cluster.capabilities())
+    _require_support(spec, workload, cluster)
     spec = system.identify(spec, workload)
     set_modes(workload, spec)
 
@@ -155,9 +155,9 @@ def _chosen_faults(spec: RunSpec) -> FaultChoice:
     return choice
 
 
-def _require_support(options: RunOptions, workload: Workload, capabilities: Mapping[str, Capability]) -> None:
+def _require_support(options: RunOptions, workload: Workload, cluster: Cluster) -> None:
     """Raise a UsageError if the cluster cannot run the workload, or its checkers cannot decide ``--model``."""
-    if reason := missing_capability(workload, capabilities):
+    if reason := why_unsupported(workload, cluster):
         raise UsageError(f"the workload {options.workload} cannot run here: {reason}")
     if not options.model:
         return

@@ -9,15 +9,15 @@ from typing import Any, Final
 from quorumquake.harness.config.cluster_choice import SIMULATED, parse_cluster
 from quorumquake.harness.config.command_options import GUARDS
 from quorumquake.harness.config.option_table import Option
-from quorumquake.harness.config.options import ACCESS, CERTIFICATES, HOSTS, KUBERNETES, RUN, SERVERS
+from quorumquake.harness.config.options import ACCESS, CERTIFICATES, HOSTS, KUBERNETES, SERVERS, run_options
 from quorumquake.harness.core.errors import UsageError
 lazy from quorumquake.harness.run.servers import with_topology_read
 
-_KNOWN_BUGS: Final = frozendict({name: RUN[name] for name in ("known", "only-new")})
+_KNOWN_BUGS: Final = run_options("known", "only-new")
 _PLACEMENT: Final = ("zones", "round-trips", "client-zone")
 _CLUSTER: Final = ("cluster", "api-version", "isolation", "reader", "nodes", "latency", *_PLACEMENT)
 SHARED: Final = (
-    frozendict({name: RUN[name] for name in _CLUSTER})
+    run_options(*_CLUSTER)
     | {name: option for name, option in SERVERS.items() if name not in ("small-limits", "disks")}  # these are faults
     | ACCESS
     | HOSTS

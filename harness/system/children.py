@@ -74,7 +74,7 @@ class Child:
             try:
                 if block := self.connection.recv(_BLOCK):
                     return list(self._frames.feed(block))
-            except TimeoutError:
+            except TimeoutError, BlockingIOError:  # the second with a timeout of 0
                 if not has_ended:  # a child of an ended process can keep the connection open
                     return []
         raise EOFError

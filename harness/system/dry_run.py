@@ -11,11 +11,8 @@ _SAY: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("dry run", de
 @contextlib.contextmanager
 def dry_run(say: Callable[[str], None]) -> Iterator[None]:
     """Plan a dry run within this block. ``say`` receives each assumption."""
-    token = _SAY.set(say)
-    try:
+    with _SAY.set(say):
         yield
-    finally:
-        _SAY.reset(token)
 
 
 def is_dry_run() -> bool:

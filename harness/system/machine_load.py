@@ -15,6 +15,8 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from quorumquake.harness.system.memory import system_text
+
 _ENGINE: Final = ("dockerd", "containerd", "runc", "conmon", "podman", "rootlesskit", "slirp4netns")  # they work for us
 _LOOKS: Final = 3  # at a new process, which may yet move into its container
 _CONTAINER: Final = re.compile(r"[0-9a-f]{64}")
@@ -83,7 +85,7 @@ class LoadMeter:
         for pid in sorted(pid for pid in pids - self._servers if self._looks[pid] <= _LOOKS):
             if not (stat := self._stat(pid)):
                 continue
-            if not own_containers.isdisjoint(_CONTAINER.findall(_text(self._proc / f"{pid}/cgroup"))):
+            if not own_containers.isdisjoint(_CONTAINER.findall(system_text(self._proc / f"{pid}/cgroup"))):
                 self._servers.add(pid)
             elif int(stat[2]) in self._family:
                 self._family.add(pid)
@@ -92,23 +94,16 @@ class LoadMeter:
 
     def _stat(self, pid: int) -> list[str]:
         """Return the name of a process and the fields that follow it; nothing if the process has ended."""
-        name, _, rest = _text(self._proc / f"{pid}/stat").partition("(")[2].rpartition(")")
+        name, _, rest = system_text(self._proc / f"{pid}/stat").partition("(")[2].rpartition(")")
         return [name, *rest.split()] if rest else []
 
     def _counters(self) -> Counters:
         """Return the counters since the boot. ``foreign`` still includes the run's own time."""
-        lines = (line.split() for line in _text(self._proc / "stat").splitlines())
+        lines = (line.split() for line in system_text(self._proc / "stat").splitlines())
         rows = [list(map(int, line[1:9])) for line in lines if line and line[0] in self._cores]
         user, nice, *_, idle, waiting, _, _, stolen = ticks = list(map(sum, zip([0] * 8, *rows, strict=True)))
-        stalled = re.search(r"^full .* total=(\d+)", _text(self._proc / "pressure/memory"), re.MULTILINE)
-        disk = _text(self._disk_stat).split() if self._disk_stat else []
+        stalled = re.search(r"^full .* total=(\d+)", system_text(self._proc / "pressure/memory"), re.MULTILINE)
+        disk = system_text(self._disk_stat).split() if self._disk_stat else []
         writes = (int(disk[4]), int(disk[7])) if disk else (0, 0)
         stall_s = int(stalled[1]) / 1e6 if stalled else 0.0
         return Counters(sum(ticks), idle + waiting, stolen, user + nice, time.monotonic(), stall_s, *writes)
-
-
-def _text(file: Path) -> str:
-    try:
-        return file.read_text(errors="replace")
-    except OSError:
-        return ""

@@ -104,11 +104,13 @@ def _physical() -> Room | None:
 
 def _limited_cgroups(root: Path, process: str) -> list[Path]:
     """Return the folders of a process's memory cgroup and of those above it, if they have a limit."""
-    lines = [line.split(":", 2) for line in _text(root / f"proc/{process}/cgroup").splitlines()]
+    lines = [line.split(":", 2) for line in system_text(root / f"proc/{process}/cgroup").splitlines()]
     paths = {name: line[2] for line in lines if len(line) == 3 for name in line[1].split(",")}
     own = paths.get("memory", paths.get(""))  # the one hierarchy of v2 has no name
     mount = r"cgroup \S+ \S*\bmemory\b" if "memory" in paths else "cgroup2 "
-    for top, point in re.findall(rf"(?m)^\S+ \S+ \S+ (\S+) (\S+) .* - {mount}", _text(root / "proc/self/mountinfo")):
+    for top, point in re.findall(
+        rf"(?m)^\S+ \S+ \S+ (\S+) (\S+) .* - {mount}", system_text(root / "proc/self/mountinfo")
+    ):
         # A container may see only a part of the hierarchy, which begins at ``top``.
         if own is not None and Path(own).is_relative_to(top) and ".." not in Path(own).parts:
             below = Path(own).relative_to(top)
@@ -138,15 +140,16 @@ def _cgroup_room(folder: Path, swap: int) -> Room | None:
 
 def _table(file: Path) -> dict[str, int]:
     """Read the lines that have a name and a number."""
-    return {name: int(number) for name, number in re.findall(r"(?m)^(\w+):?[ \t]+([0-9]+)", _text(file))}
+    return {name: int(number) for name, number in re.findall(r"(?m)^(\w+):?[ \t]+([0-9]+)", system_text(file))}
 
 
 def _number(file: Path) -> int | None:
-    text = _text(file).strip()
+    text = system_text(file).strip()
     return int(text) if text.isdecimal() else None
 
 
-def _text(file: Path) -> str:
+def system_text(file: Path) -> str:
+    """Return the text of a file in /proc or /sys; empty if the system lacks it."""
     try:
         return file.read_text(errors="replace")
     except OSError:

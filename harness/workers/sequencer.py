@@ -13,9 +13,12 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.history.recorder import Prepared, Records
+from quorumquake.harness.history.epoch_recorder import EpochRecorder
+from quorumquake.harness.history.recorder import MemoryRecorder, Prepared
 
 WRITE_EVERY_S: Final = 0.04
+
+type _Recorder = MemoryRecorder | EpochRecorder
 
 
 class Sequencer:
@@ -29,7 +32,7 @@ class Sequencer:
     """
 
     def __init__(
-        self, recorder: Records, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
+        self, recorder: _Recorder, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
     ) -> None:
         self._on_written = on_written
         self._recorder = recorder
@@ -105,7 +108,7 @@ class Sequencer:
 
 @contextlib.asynccontextmanager
 async def sequenced(
-    recorder: Records, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
+    recorder: _Recorder, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
 ) -> AsyncIterator[Callable[[Op], Op]]:
     """Yield a function that queues history entries, while a task writes them to ``recorder`` in the order of time.
 

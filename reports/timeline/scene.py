@@ -250,7 +250,7 @@ class Scene:
         """
         history = self._history
         processes, firsts, of_op = np.unique(history.process[begins], return_index=True, return_inverse=True)
-        given = {number: name for name, number in history.dialect.clients.items()} if history.dialect else {}
+        given = {number: name for name, number in history.named_clients.items()}
         names = [printable(given.get(number, number), _NAME) for number in processes.tolist()]
         if 0 < threads <= _LANES:  # after an unknown outcome, a client goes on as another process
             lanes = (processes % threads).tolist()

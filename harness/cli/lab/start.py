@@ -20,7 +20,7 @@ from quorumquake.reports.terminal.console import say
 
 def start(workload: str | None, typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Carry out a lab, and print its address, its progress and its outcome."""
-    file = {name: value for name, value in read_file(config, Path.cwd()).items() if name not in NOT_IN_LAB}
+    file = {name: value for name, value in read_file(config).items() if name not in NOT_IN_LAB}
     of_run = {name: value for name, value in typed.items() if name not in LAB_PAGE}
 
     def carry_out(plan: Plan, address: Address) -> ExitCode:

@@ -31,7 +31,7 @@ from quorumquake.harness.history.importers.names import SKIP, Given
 from quorumquake.harness.history.importers.records import ENCODER, GAPS, NO_TIMES, UNSET, Syntax, is_transaction
 from quorumquake.harness.history.importers.survey import SECONDS, Draft, FirstPass, is_pair, may_have_key
 from quorumquake.harness.history.importers.translation import Lines, Translation
-from quorumquake.harness.history.source import ClientNames, Source
+from quorumquake.harness.history.source import Source
 
 NO_INVOCATIONS: Final = "no invocations"
 _NO_PROCESSES: Final = "a process for each operation"
@@ -71,7 +71,7 @@ class Entries(Translation):
         self.moments = writer.moments
         fields = survey.fields
         self.implied = np.frombuffer(writer.implied, bool)
-        self.dialect = ClientNames(writer.clients)
+        self.named_clients = writer.clients
         self.clocks = list(fields.clocks)
         self.unread = [name for name in fields.unread if name not in self.clocks or not survey.has_invocations]
         self.timing = None if survey.has_invocations else fields.doubt_of_times(has_time=survey.has_time)

@@ -7,7 +7,7 @@ import pytest
 from quorumquake import ExitCode, UsageError
 from quorumquake.harness.campaigns.loop import Limits, Listed, carry_out
 from quorumquake.harness.campaigns.workers import ThisThread
-from quorumquake.harness.cli import invoke, page_commands
+from quorumquake.harness.cli import click_options, invoke
 from quorumquake.harness.lab import client
 from quorumquake.harness.live import feature, server
 from quorumquake.harness.live.server_board import Board
@@ -32,7 +32,7 @@ def watched(own_labs, monkeypatch, capsys):
     def look(*_):
         views.append(client.view_of(pages[0]))
 
-    monkeypatch.setattr(page_commands, "with_page", with_page)
+    monkeypatch.setattr(click_options, "with_page", with_page)
     monkeypatch.setattr(feature, "write_snapshot", lambda *given: (write_snapshot(*given), look()))
     monkeypatch.setattr(server, "_wait_for_pages", look)
 
