@@ -6,6 +6,7 @@ import { clamp, OUTCOMES, SECOND } from "./text.js";
 /** @import { Data } from "./data.js" */
 
 export const FILTERS = /** @type {const} */ (["key", "process", "node", "outcome"]);
+const ROW_MARGIN = 0.05; // the rows of a drill follow each other without a gap, so a wider view shows the others too
 
 /** Move a span into the history, and widen it if it is too short to draw. @param {Data} data @param {Span} span */
 export function limitSpan(data, [from, to]) {
@@ -16,9 +17,9 @@ export function limitSpan(data, [from, to]) {
   return { from: begin, to: begin + length };
 }
 
-/** Return a view of a span with some time on both sides. @param {Data} data @param {Span} span */
-export function frame(data, [begin, end]) {
-  const margin = Math.max((end - begin) * 0.6, (data.index.end / Math.max(data.index.total, 1)) * 4);
+/** Return a view of a span with a share of its length on both sides. @param {Data} data @param {Span} span */
+export function frame(data, [begin, end], share = 0.6) {
+  const margin = Math.max((end - begin) * share, (data.index.end / Math.max(data.index.total, 1)) * 4);
   return limitSpan(data, [begin - margin, end + margin]);
 }
 
@@ -60,7 +61,7 @@ export function readAddress(data, hash) {
   const unit = data.index.timed ? SECOND : 1;
   const [from, to] = ["from", "to"].map((name) => Number.parseFloat(given.get(name) ?? "") * unit);
   const row = data.index.drillRows.find((term) => term[2] === given.get("row"));
-  if (row) Object.assign(view, frame(data, [row[0], row[1]]));
+  if (row) Object.assign(view, frame(data, [row[0], row[1]], ROW_MARGIN));
   else if (from < to && Number.isFinite(to - from)) Object.assign(view, limitSpan(data, [from, to]));
   else if (view.op >= 0) Object.assign(view, frameOperation(data, view.op));
   return { view, missing: view.op < 0 ? wanted.slice(0, 40) : "" };

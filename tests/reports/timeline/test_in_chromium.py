@@ -363,6 +363,20 @@ def test_a_drills_row_leads_to_the_series_and_a_gap_stays_empty(browser, tmp_pat
         assert facts(page)["Lag"] == f"{NODE}: 4 entries"
 
 
+def test_the_link_to_a_drills_row_shows_little_of_the_other_rows(browser, tmp_path):
+    folder = RunFolder(tmp_path)
+    rows = {"first": (0, 3), "second": (3, 7), "third": (7, 10)}
+    for name, (begin, end) in rows.items():
+        DRILL.append(folder, [Started(begin * SECOND, name, [1]), Ended(end * SECOND, name)])
+    history = History.from_ops(made.bank_run(10).ops())
+    folder.report.write_text(render_report(made.results(True), history, folder=folder), "utf-8")
+    with visit(browser, f"{folder.report.as_uri()}#row=second") as page:
+        settle(page)
+        page.select_option("#x-outcome", "ok")  # a change writes the view into the address
+        settle(page)
+        assert "from=2.8&to=7.2" in page.url
+
+
 def test_a_node_in_the_address_shows_in_its_field_even_if_the_run_lacks_it(browser, report):
     with visit(browser, f"{report.as_uri()}#node=kv9") as page:
         assert "kv9" in text(page, "status")
