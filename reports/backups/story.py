@@ -27,15 +27,13 @@ _EVENTS: Final = frozendict({
 
 
 def tell_log_backup(story: Story, anomaly: Anomaly, _history: History, folder: RunFolder | None) -> bool:
-    """Fill the story if the anomaly is one of the log backup, and return whether it is."""
+    """Fill the story if the anomaly is one of the log backup, and return whether it is.
+
+    It gets the last flushes of the store that the anomaly names, or else of all stores.
+    """
     if not (folder and anomaly.name.startswith(_OF_LOG_BACKUP)):
         return False
-    _add_flushes(story, anomaly, NodeLogs.open(folder))
-    return True
-
-
-def _add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
-    """Fill a story with the last flushes of the store that the anomaly names, or else of all stores."""
+    logs = NodeLogs.open(folder)
     store = anomaly.about.node
     since_ns = (anomaly.start_ns or 0) - _BEFORE_NS
     lines = lines_naming(logs, _EVENTS, anomaly.end_ns or 0)
@@ -49,3 +47,4 @@ def _add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     ]
     if anomaly.name == _STALLED:
         add_repeats(story, warning_repeats(logs, anomaly, about="backup|flush|checkpoint"))
+    return True

@@ -133,35 +133,45 @@ def _fit_into_page(tag: str, name: str) -> str:
     return _REFERENCE.sub(rf"\1{name}-", tag.replace("xlink:href", "href"))
 
 
+def figure_below_faults(
+    name: str,
+    title: str,
+    heights: Sequence[float],
+    draw: Callable[..., None],
+    faults: Sequence[InjectedFault],
+    *,
+    span: tuple[int, int],
+) -> Markup:
+    """Return ``figure_of`` below a row for each kind of fault. All axes show the ``span``, a begin and an end in ns."""
+    begin, end = span
+    kinds: dict[str, list[InjectedFault]] = {}
+    for fault in faults:
+        kinds.setdefault(fault.kind, []).append(fault)
+
+    def draw_all(*axes: Any) -> None:
+        if kinds:
+            _draw_faults(axes[0], kinds, end)
+        draw(*axes[-len(heights) :])
+        share_time(axes, faults, end, begin, shade=axes[-len(heights) :])
+
+    return figure_of(name, title, [ROW * len(kinds), *heights] if kinds else heights, draw_all)
+
+
 def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int, begin: int = 0) -> Markup:
     """Return an SVG figure of the faults, and of the latency and throughput of the operations in ``done``.
 
     ``done`` comes from ``statistics.overview.completed``. The time axis runs from ``begin`` to ``end``, in ns.
     """
-    kinds = by_kind(faults)
 
-    def draw(*axes: Any) -> None:
-        if kinds:
-            draw_faults(axes[0], kinds, end)
-        _draw_latency(axes[-2], done)
-        _draw_throughput(axes[-1], done, end, begin)
-        share_time(axes, faults, end, begin, shade=axes[-2:])
+    def draw(latency: Any, throughput: Any) -> None:
+        _draw_latency(latency, done)
+        _draw_throughput(throughput, done, end, begin)
 
-    heights = [2.3, 1.5]  # of latency and throughput, in inches
-    if kinds:
-        heights.insert(0, ROW * len(kinds))
-    return figure_of("performance", "Faults, latency and throughput over the time of the run", heights, draw)
+    title = "Faults, latency and throughput over the time of the run"
+    return figure_below_faults("performance", title, [2.3, 1.5], draw, faults, span=(begin, end))
 
 
-def by_kind(faults: Sequence[InjectedFault]) -> dict[str, list[InjectedFault]]:
-    """Group faults by their kind."""
-    kinds: dict[str, list[InjectedFault]] = {}
-    for fault in faults:
-        kinds.setdefault(fault.kind, []).append(fault)
-    return kinds
-
-
-def draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length: int) -> None:
+def _draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length: int) -> None:
     """Draw a row for each kind of fault, on a time axis of ``length`` ns."""
     axes.set_title("upgrade" if set(kinds) == {UPGRADE} else "faults and upgrade" if UPGRADE in kinds else "faults")
     name_rows(axes, [_label(kind) for kind in kinds])

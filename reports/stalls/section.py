@@ -44,18 +44,14 @@ def availability_sections(results: Results, _folder: RunFolder, seen: Overview) 
 
 def _figure(rows: Sequence[Mapping[str, Any]], faults: Sequence[InjectedFault]) -> Markup:
     end = max(span[1] for row in rows for span in (*row["served"], *row["failed"]))
-    kinds = plots.by_kind(faults)
 
-    def draw(*axes: Any) -> None:
-        if kinds:
-            plots.draw_faults(axes[0], kinds, end)
-        axes[-1].set_title("probes")
-        plots.name_rows(axes[-1], [f"region {row['region']}" if row["region"] else "PD" for row in rows])
+    def draw(axes: Any) -> None:
+        axes.set_title("probes")
+        plots.name_rows(axes, [f"region {row['region']}" if row["region"] else "PD" for row in rows])
         for place, row in enumerate(rows):
             for spans, height, colour in ((row["served"], 0.25, plots.OKAY), (row["failed"], 0.7, plots.WRONG)):
                 bars = [(start / SECOND, (stop - start) / SECOND) for start, stop in spans]
-                axes[-1].broken_barh(bars, (place - height / 2, height), facecolor=colour, linewidth=0)
-        plots.share_time(axes, faults, end, shade=axes[-1:])
+                axes.broken_barh(bars, (place - height / 2, height), facecolor=colour, linewidth=0)
 
-    heights = [plots.ROW * len(panel) for panel in (kinds, rows) if panel]
-    return plots.figure_of("probes", "Faults, and when each region served, over the time of the run", heights, draw)
+    title = "Faults, and when each region served, over the time of the run"
+    return plots.figure_below_faults("probes", title, [plots.ROW * len(rows)], draw, faults, span=(0, end))

@@ -40,15 +40,10 @@ _OTHERS: Final = frozendict({
 
 
 def tell_stall(story: Story, anomaly: Anomaly, _history: History, folder: RunFolder | None) -> bool:
-    """Fill the story if the anomaly is a stall, and return whether it is."""
+    """Fill the story of a stall with what the servers logged. Return whether the anomaly is a stall."""
     if not (folder and anomaly.name in STUCK):
         return False
-    add_stall(story, anomaly, NodeLogs.open(folder))
-    return True
-
-
-def add_stall(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
-    """Fill a story with what the servers logged about the stuck replica, the stuck region, or PD."""
+    logs = NodeLogs.open(folder)
     story.sentence = gist_sentence(anomaly)
     facts = anomaly.about
     story.observed = [last_error(anomaly.name, facts)] if facts.message else []
@@ -70,6 +65,7 @@ def add_stall(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     elif not story.steps:
         subject = f"no event of region {regions[0]}, and " if regions else ""
         story.missing.append(f"The servers' logs have {subject}no message that repeats at that time.")
+    return True
 
 
 def _add_region(story: Story, anomaly: Anomaly, lines: Sequence[StoryLine], region: int, store: str) -> None:

@@ -20,15 +20,6 @@ def event_count(row: str, times: int) -> str:
     return count(times, _PLURAL.sub("", row_name(row), count=1), row_name(row))
 
 
-def missed_words(reach: Reach) -> str:
-    """Name the kinds of server events that a run did not see or could not measure; empty if there are none.
-
-    Example: ``Not seen: merges. Not measured: flushes.``
-    """
-    parts = (("Not seen", reach.not_seen()), ("Not measured", reach.not_measured()))
-    return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)
-
-
 def unseen_words(reach: Reach) -> str:
     """Name the server events that were not seen or not measured: ``merges; flushes (not measured)``; or empty."""
     if len(reach.not_measured()) == len(ROWS):
@@ -38,5 +29,8 @@ def unseen_words(reach: Reach) -> str:
 
 
 def missed_line(results: Results) -> str:
-    """Name the server events that a valid run did not see or measure; empty for other verdicts."""
-    return missed_words(results.reach) if results.reach and results.valid is True else ""
+    """Name the server events that a valid run lacks: ``Not seen: merges. Not measured: flushes.``; or empty."""
+    if not results.reach or results.valid is not True:
+        return ""
+    parts = (("Not seen", results.reach.not_seen()), ("Not measured", results.reach.not_measured()))
+    return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)
