@@ -18,7 +18,6 @@ from quorumquake.reports.rules.section import message_lines
 from quorumquake.reports.shrink.result import ShrinkResult
 from quorumquake.reports.shrink.views import failure_rate_words, variant_words
 from quorumquake.reports.story.model import Step, Story, VersionTable
-from quorumquake.reports.terminal.text_table import table_lines
 from quorumquake.reports.words.advisory import rule_heading
 
 ISSUE_BYTES: Final = 65_536  # GitHub's limit is in characters, and a text has no more characters than bytes
@@ -189,7 +188,9 @@ def _version_lines(table: VersionTable) -> list[str]:
 def _aligned(rows: Iterable[Sequence[str]], heading: Sequence[str] = ()) -> list[str]:
     """Return the lines of a table; none if it has no rows."""
     table = list(rows)
-    return table_lines([heading, *table] if table and heading else table)
+    table = [heading, *table] if table and heading else table
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in table]
 
 
 def _wrapped(sentences: Iterable[str]) -> list[str]:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.core.text import abridged, count, listed
 from quorumquake.reports.document.model import Level, Text, Words, plain
 
 _ROOM: Final = 68  # columns beside the name of a fact
@@ -13,10 +13,9 @@ _ROOM: Final = 68  # columns beside the name of a fact
 def first_names(names: Sequence[str], before: str = "", after: str = "") -> Words:
     """List the names that fit into one line between two texts: ``kill, pause and 5 more``. Longer outputs name all."""
     for shown in range(min(len(names), _ROOM), 0, -1):
-        rest = names[shown:]
-        start = before + listed([*names[:shown], *([f"{len(rest):,} more"] if rest else [])])
+        start = before + listed(abridged(names, shown))
         if len(start + after) <= _ROOM or shown == 1:
-            return [start, Text(", ".join(rest), is_aside=True, level=Level.SUMMARY), after]
+            return [start, Text(", ".join(names[shown:]), is_aside=True, level=Level.SUMMARY), after]
     return ""
 
 

@@ -79,12 +79,11 @@ class Note(_Part):
 
 @dataclass(frozen=True)
 class Fact(_Part):
-    """A name and its value. The first screen shows an optional fact only if it has room. See also ``Paragraph``."""
+    """A name and its value. The first screen shows an optional fact only if it has room."""
 
     name: str
     text: Words
     _: KW_ONLY
-    lines: int = 0
     is_optional: bool = False
 
 

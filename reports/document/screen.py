@@ -128,7 +128,8 @@ def _block(block: Block, before: Block | None, level: Level) -> Iterator[Line]:
 
 def _sentences(block: Paragraph | Note | Fact, width: int, level: Level) -> list[str]:
     text = plain(block.text, level)
-    return wrap(first_sentences(text, width, block.lines) if block.lines and level == Level.SCREEN else text, width)
+    lines = 0 if isinstance(block, Fact) or level != Level.SCREEN else block.lines
+    return wrap(first_sentences(text, width, lines) if lines else text, width)
 
 
 def _named(name: str, texts: Sequence[str], mark: str) -> Iterator[Line]:

@@ -4,98 +4,79 @@ import math
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-import msgspec
 import numpy as np
 from markupsafe import Markup
 
-from quorumquake.checkers.run.outline import EpochRow, Outline
+from quorumquake.checkers.run.outline import EpochRow
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.harness.core.text import duration, listed, upper_first
+from quorumquake.harness.core.text import count, duration
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import (
+    Block,
+    Fact,
+    Paragraph,
+    Row,
+    Section,
+    Table,
+    Text,
+    file_link,
+    folded,
+    verdict_text,
+)
 from quorumquake.reports.epochs.words import EPOCHS, epoch_lines, invalid_epochs
 from quorumquake.reports.figures.plots import FAILED, MUTED, OKAY, UNSURE, WRONG, add_legend, figure_of
-from quorumquake.reports.story.proofs import ShownAnomaly
-from quorumquake.reports.words.faults import in_force_words
-from quorumquake.reports.words.verdicts import describe_anomaly, leading_first
 
 _ROWS: Final = 100  # of epochs without an anomaly; and as many with one
 _MARKED: Final = 300  # epochs with an anomaly in the figure
 _ERRORS: Final = 12
 
-BLIND: Final = (
+_BLIND: Final = (
     "No operation touches two epochs. So no check could see a cycle with operations of two epochs: it would pass from "
     "one to the other by the order of a process or by real time. Both epochs have operations only around their border. "
     "A change of old data that no read of the sample met, or that was undone before such a read, stays unseen too."
 )
 
 
-class EpochsSection(msgspec.Struct):
-    """What the checkers decided and could not see, the address of each report, and a sample of epochs with verdicts."""
+def decided_section(results: Results, folder: RunFolder | None) -> Section:
+    """Return what the checkers have decided, the links to the reports on epochs, and what no check could see."""
+    judged, again = epoch_lines(results) or ("", "")
+    whole = "Coverage, outages, recovery and crashes of servers are those of the whole run."
+    decided = [f"The run has {judged}.", f"Old data was compared with its last state: {again}.", whole]
+    blocks: list[Block] = [Paragraph(sentence) for sentence in decided if judged]
+    for number in invalid_epochs(results):
+        if folder and (report := EpochFolder(folder, number).report).exists():
+            link = Text(f"the report on epoch {number}", link=file_link(report.relative_to(folder.path)))
+            blocks.append(Fact("with operations and a timeline", link))
+    blind = Section("What no check could see", [Paragraph(_BLIND)])
+    return Section("What was decided", [*blocks, blind], anchor="decided")
 
-    decided: list[str]
-    blind: str
-    reports: list[tuple[int, str]]
-    rows: list[tuple[list[str], str]]
-    left_out: int
 
-
-def epochs_section(folder: RunFolder, results: Results, outline: Outline) -> EpochsSection:
-    """Build the report's section on epochs: a summary, links to their reports, and a sample with verdicts."""
+def epochs_section(results: Results, epochs: Sequence[EpochRow]) -> Section:
+    """Return the table of the epochs that are not valid, and of a sample of the others."""
     chain = results.details_of(EPOCHS)
     states = dict.fromkeys([*chain.get("unknown", ()), *chain.get("not_closed", ())], "unknown")
     states |= dict.fromkeys(invalid_epochs(results), "anomaly")
     notable = sorted(states, key=lambda number: (states[number] != "anomaly", number))[:_ROWS]
-    stride = max(math.ceil(len(outline.rows) / _ROWS), 1)
-    sample = [*outline.rows[::stride], *outline.rows[-1:]]
-    shown = {*notable, *(row.number for row in sample)}
-    reports = ((number, EpochFolder(folder, number).report) for number in invalid_epochs(results))
-    judged, again = epoch_lines(results) or ("", "")
-    whole = "Coverage, outages, recovery and crashes of servers are those of the whole run."
-    return EpochsSection(
-        [f"The run has {judged}.", f"Old data was compared with its last state: {again}.", whole] if judged else [],
-        BLIND,
-        [(number, path.relative_to(folder.path).as_posix()) for number, path in reports if path.exists()],
-        [(_cells(row), states.get(row.number, "valid")) for row in outline.rows if row.number in shown],
-        sum(row.number not in shown for row in outline.rows),
-    )
+    stride = max(math.ceil(len(epochs) / _ROWS), 1)
+    shown = {*notable, *(epoch.number for epoch in [*epochs[::stride], *epochs[-1:]])}
+    rows = [_row(epoch, states.get(epoch.number, "valid")) for epoch in epochs if epoch.number in shown]
+    more = f"And {count(len(epochs) - len(rows), 'more epoch')}. " if epochs[len(rows) :] else ""
+    command = Text("quorumquake report RUN/epochs/NUMBER", is_code=True)
+    caption = [f"{more}For the operations of one, run ", command, " with the name of its folder."]
+    heads = ["epoch", "from", "for", "ok", "fail", "info", "median", "99 %", "verdict"]
+    table = Table(heads, rows, figures=range(1, 8), caption=caption)
+    return folded("epochs", "Epochs", "when each ran, and its verdict", [table])
 
 
-def _cells(row: EpochRow) -> list[str]:
-    latencies = [duration(latency_ns) if row.ok else "-" for latency_ns in (row.median_ns, row.p99_ns)]
-    counts = [f"{number:,}" for number in (row.ok, row.fail, row.info)]
-    return [
-        str(row.number),
-        f"{row.begin_ns / SECOND:,.0f} s",
-        duration(row.end_ns - row.begin_ns),
-        *counts,
-        *latencies,
-    ]
-
-
-def anomalies_of(results: Results) -> list[ShownAnomaly]:
-    """Return the anomalies with their explanations for the report, beginning with the one for the headline."""
-    return [_without_operations(anomaly) for anomaly in leading_first(results)]
-
-
-def _without_operations(anomaly: Anomaly) -> ShownAnomaly:
-    intro, backtrace = split_backtrace(anomaly.text)
-    return ShownAnomaly(
-        *describe_anomaly(anomaly.name),
-        intro=upper_first(intro),
-        steps=[],
-        left_out=0,
-        conclusion="",
-        faults=in_force_words(anomaly),
-        rules_out=listed(anomaly.rules_out),
-        logs=[],
-        backtrace=backtrace,
-    )
+def _row(epoch: EpochRow, verdict: str) -> Row:
+    times = [f"{epoch.begin_ns / SECOND:,.0f} s", duration(epoch.end_ns - epoch.begin_ns)]
+    counts = [f"{number:,}" for number in (epoch.ok, epoch.fail, epoch.info)]
+    latencies = [duration(latency_ns) if epoch.ok else "-" for latency_ns in (epoch.median_ns, epoch.p99_ns)]
+    return Row([str(epoch.number), *times, *counts, *latencies, verdict_text(verdict)])
 
 
 def slowest_faults(faults: Sequence[InjectedFault], most: int) -> list[InjectedFault]:
@@ -107,13 +88,14 @@ def slowest_faults(faults: Sequence[InjectedFault], most: int) -> list[InjectedF
     return sorted(sorted(faults, key=slowness, reverse=True)[:most], key=lambda fault: fault.start_ns)
 
 
-def sampled_errors(results: Results) -> list[tuple[str, str, str, str]]:
-    """Return (error, "any", outcome, count) for the most frequent errors that the checker ``stats`` sampled."""
+def sampled_errors(results: Results) -> list[Row]:
+    """Return the most frequent errors that the checker ``stats`` sampled, with the columns of ``error_rows``."""
     errors = results.details_of(Stats.name).get("errors", {})
     found = [(times, word, outcome) for outcome in ("fail", "info") for word, times in errors.get(outcome, {}).items()]
     share = "" if errors.get("looked_at") == errors.get("of") else f" in a sample of {errors['looked_at']:,}"
     return [
-        (word, "any", outcome, f"{times:,}{share}") for times, word, outcome in sorted(found, reverse=True)[:_ERRORS]
+        Row([word, "any", outcome, f"{times:,}{share}"])
+        for times, word, outcome in sorted(found, reverse=True)[:_ERRORS]
     ]
 
 

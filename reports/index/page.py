@@ -19,6 +19,7 @@ from quorumquake.harness.history.run_folder import (
 )
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.reports.campaigns.many_runs import losses_words
+from quorumquake.reports.document.page import verdict_html
 from quorumquake.reports.drill.result import DRILL_RESULT
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.gate.result import gates_below
@@ -143,6 +144,7 @@ def _render(name: str, found: Sequence[IndexRow]) -> str:
             "workload": workloads,
             **({"incident": list(groups)} if groups else {}),
         },
+        state=verdict_html,
         script=script,
         script_hash=script_hash,
     )

@@ -55,8 +55,3 @@ def link_bugs(text: str, bugs: Iterable[Recognition | None]) -> Markup:
     for report in own_reports(known):
         shown = shown.replace(report.link, Markup('<a href="#{}">our report</a>').format(report.anchor))
     return shown
-
-
-def with_bug_links(text: str, results: Results) -> Markup:
-    """Return ``link_bugs`` for the known bugs of a run."""
-    return link_bugs(text, recognitions_in(results))

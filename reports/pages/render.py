@@ -8,12 +8,11 @@ import jinja2
 from markupsafe import Markup
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import count, duration, instant, length, listed, period, printable
-from quorumquake.reports.pages.bug_links import link_bugs, own_reports, with_bug_links
+from quorumquake.harness.core.text import count, duration, instant, listed, period, printable
+from quorumquake.reports.pages.bug_links import link_bugs
 from quorumquake.reports.words import faults as fault_wording
 from quorumquake.reports.words import model_table
 from quorumquake.reports.words import verdicts as wording
-from quorumquake.reports.words.advisory import title_of
 from quorumquake.reports.words.models import CLAIMS
 
 BRIEF: Final = 220  # characters of a value in a table
@@ -39,18 +38,15 @@ def jinja_environment() -> jinja2.Environment:
         lstrip_blocks=True,
         finalize=lambda value: value if isinstance(value, Markup | jinja2.Undefined) else printable(value, _TEXT),
     )
-    environment.filters["advisory_title"] = title_of
     environment.filters["brief"] = lambda value: printable(value, BRIEF)
-    environment.filters.update(link_bugs=link_bugs, with_bug_links=with_bug_links)
+    environment.filters["link_bugs"] = link_bugs
     environment.globals.update(
         CLAIMS=CLAIMS,
         count=count,
         duration=duration,
         edge_class=lambda label: f"edge-{label}" if label in ("ww", "wr", "rw") else "edge-order",
         instant=instant,
-        length=length,
         listed=listed,
-        own_reports=own_reports,
         period=period,
         fault_wording=fault_wording,
         model_table=model_table,

@@ -12,7 +12,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.model import Block, Command, Document, Level, Note, Paragraph, Section
 from quorumquake.reports.document.screen import REST
 from quorumquake.reports.run.anomaly_text import anomaly_blocks
-from quorumquake.reports.run.facts import detail_facts, load_facts, scope_facts, service_facts
+from quorumquake.reports.run.facts import detail_facts, load_facts, scope_facts, server_facts, service_facts
 from quorumquake.reports.run.notes import finding_notes, incident_notes, reason_notes, warning_notes
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.story.model import Story
@@ -47,6 +47,7 @@ def run_document(
         Note(KNOWN_BUGS, bugs_line(builds_of(folder))),
         *load_facts(results, seen, folder, details=details),
         *service_facts(results, seen),
+        *server_facts(results),
     ]
     if details:
         blocks += detail_facts(results, seen, folder)

@@ -36,14 +36,10 @@ def load_facts(results: Results, seen: Overview, folder: RunFolder, *, details: 
     epochs = results.details_of(EPOCHS).get("epochs")
     subject = [results.workload, tested_build(folder), count(epochs, "epoch") if epochs else ""]
     yield Fact("tested", ", ".join(filter(None, subject)))
-    share = f" ({seen.info_share:.0%})" if seen.much_info else ""
-    outcomes = f"{seen.ok:,} ok, {seen.fail:,} fail, {seen.info:,} info{share}"
-    yield Fact("operations", f"{seen.operations:,} in {length(seen.duration_ns)}: {outcomes}")
+    yield operations_fact(seen, seen.duration_ns)
     yield from facts(dict(zip(("epochs", "old data"), epoch_lines(results), strict=False)), Level.DETAILS)
-    verified = Counter(fault.kind for fault in seen.faults if fault.verified)
-    totals = verified_faults(verified, len(seen.faults) - verified.total())
-    yield Fact("faults", totals if seen.faults and not details else fault_counts(seen.faults))
-    yield from facts({"requests": request_counts(results), "modes": modes_used(results)}, Level.DETAILS)
+    yield Fact("faults", fault_counts(seen.faults)) if details else faults_fact(seen)
+    yield from request_facts(results)
     yield Fact(STORM, results.details_of(STORM).get(MEASURED, ""))
     if selects := Selects.of(results):
         yield Fact("selects", selects.totals())
@@ -51,12 +47,34 @@ def load_facts(results: Results, seen: Overview, folder: RunFolder, *, details: 
         yield Fact("upgrade", upgrade_words(steps), is_optional=True)
 
 
+def operations_fact(seen: Overview, length_ns: int) -> Fact:
+    """Count the operations by outcome. A terminal shows the share of ``info`` only if it is too high."""
+    took = f" in {length(length_ns)}" if length_ns else ""  # some formats record no times
+    share = Text(f"{seen.info_share:.2%}" if seen.info else "", is_aside=True, level=Level.PAGE)
+    if seen.much_info:
+        share = Text(f"{seen.info_share:.0%}", is_aside=True, mark="unsure")
+    outcomes = f"{seen.ok:,} ok, {seen.fail:,} fail, {seen.info:,} info"
+    return Fact("operations", [f"{seen.operations:,}{took}: {outcomes}", share])
+
+
+def faults_fact(seen: Overview) -> Fact:
+    """Count the verified faults by kind, and the others in all."""
+    verified = Counter(fault.kind for fault in seen.faults if fault.verified)
+    return Fact("faults", verified_faults(verified, len(seen.faults) - verified.total()) if seen.faults else "none")
+
+
+def request_facts(results: Results) -> list[Fact]:
+    """Count the faults of single requests, and the transactions in each mode."""
+    return facts({"requests": request_counts(results), "modes": modes_used(results)}, Level.DETAILS)
+
+
 def service_facts(results: Results, seen: Overview) -> Iterator[Fact]:
-    """Yield how long the cluster served, its longest outages and slowest recovery, and what its servers did."""
+    """Yield how long the cluster served, its longest outages and its slowest recovery."""
     if words := write_outage_words(untabled_outage(results), seen.causes):
         yield Fact("writes", f"the longest outage took {words}")
     if seen.served_share is not None:
-        yield Fact("served", served_words(seen.served_share), is_optional=True)
+        of_reads = Text("reads count too" if words else "", is_aside=True, level=Level.PAGE)
+        yield Fact("served", [served_words(seen.served_share), of_reads], is_optional=True)
     if (outage := seen.longest_outage) is not None and seen.outages:
         is_told = has_other_length(outage, results)
         words = f"no operation succeeded for {'a time' if is_told else duration(outage.length)}"
@@ -64,6 +82,10 @@ def service_facts(results: Results, seen: Overview) -> Iterator[Fact]:
         level = Level.DETAILS if is_told else Level.SCREEN
         yield Fact("outage", [f"{words}, from {instant(outage.begin)} on", cause], is_optional=True, level=level)
     yield Fact("recovery", _recovery_words(seen), level=Level.DETAILS)
+
+
+def server_facts(results: Results) -> Iterator[Fact]:
+    """Yield the events that the servers reached, and the totals of the advisory checks."""
     if results.reach:
         events = [event_count(row, times) for row in ROWS if (times := results.reach.counts.get(row))]
         yield Fact("reached", first_names(events), is_optional=True)

@@ -1,18 +1,20 @@
 """The outcome of the check of a history file, as a document."""
 
 import shlex
+from collections.abc import Mapping
 
 from quorumquake.checkers.models import weakest_broken
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import either, listed, lower_first, printable
+from quorumquake.harness.core.verdict import Validity
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import Block, Code, Command, Document, Fact, Note, Paragraph, Section, facts
+from quorumquake.reports.document.model import Block, Command, Document, Fact, Note, Paragraph, Row, Table, facts
 from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.run.anomaly_text import anomaly_blocks
 from quorumquake.reports.run.facts import checker_facts
 from quorumquake.reports.words.known_matches import entries_of
 from quorumquake.reports.words.leading import with_leading_first
-from quorumquake.reports.words.model_table import as_text, boundary_words
+from quorumquake.reports.words.model_table import ORDERS, SQL, boundary_words, register_cells, transaction_rows
 from quorumquake.reports.words.verdicts import (
     assumption_words,
     describe_anomaly,
@@ -28,7 +30,7 @@ def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None
     blocks: list[Block] = [
         Paragraph(incident_summary(results) if incident_words(results) else ""),
         *anomaly_blocks(results, "--format json explains"),
-        Section("", [Code(as_text(results.models) if results.models else ())]),
+        _model_table(results.models),
     ]
     for entry in entries_of([results.known]):
         if entry.covers:
@@ -44,6 +46,14 @@ def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None
     blocks += checker_facts(results)
     document = Document(f"{printable(file, 500)}: {_file_headline(results)}", ExitCode(results.exit_code), blocks)
     return f"{screen_text(document)}\n"
+
+
+def _model_table(models: Mapping[str, Validity]) -> Table:
+    """Return the verdicts on consistency models. The table is empty if no model was decided."""
+    levels = transaction_rows(models)
+    if rows := [Row([level, *(cell.state for cell in cells), SQL.get(level, "")]) for level, cells in levels]:
+        return Table(["model", *ORDERS, "in SQL"], rows)
+    return Table(["model", "verdict"], list(map(Row, register_cells(models))))
 
 
 def _file_headline(results: Results) -> str:

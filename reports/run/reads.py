@@ -13,9 +13,15 @@ from quorumquake.harness.core.figure import PERCENTILES, percentile
 from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.text import duration, listed
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.reports.document.model import Row, Section, Table, folded
 
 _READ_HEADS: Final = ("read from", "reads", "median", "95 %", "99 %", "median staleness", "worst staleness", "as asked")
 _ZONE_HEADS: Final = ("zone", "nodes", "round trips", "measured from the clients")
+_CAPTION: Final = (
+    "Successful reads, also under faults. Staleness: for how long, when a read began, a commit had been acknowledged "
+    "that its snapshot lacks. As asked: the share of the answers that a store gave in this way; the others came from "
+    "leaders or followers instead."
+)
 
 
 class _Described(msgspec.Struct):
@@ -26,39 +32,21 @@ class _Described(msgspec.Struct):
     round_trips_ms: dict[str, float] = {}
 
 
-class ReadsSection(msgspec.Struct):
-    """The part of the report about reads. Each table is (headings, rows); ``zones`` may have no rows."""
-
-    words: str
-    reads: tuple[tuple[str, ...], list[list[str]]]
-    zones: tuple[tuple[str, ...], list[list[str]]]
-
-
-def reads_section(reads: Mapping[str, ReadStatistics] | None, spec: Mapping[str, Any]) -> ReadsSection | None:
-    """Build the report's section on read latencies and zones; None if it would be empty.
-
-    ``spec`` is the content of ``spec.json``.
-    """
-    if reads is None:
-        return None
+def reads_section(reads: Mapping[str, ReadStatistics], spec: Mapping[str, Any]) -> Section:
+    """Return the section on the latencies of reads, and on zones. ``spec`` is the content of ``spec.json``."""
     zones, described = _zones_in(spec)
     near = [node for node, zone in described.zones.items() if zones and zone == zones.clients]
     stores = {*near, *(described.nodes.get(node) for node in near)}
     by_way = {way: reads[way] for way in WAYS if way in reads and reads[way].latencies}
-    if not by_way and not zones:
-        return None
     words = [f"{way} {_latency(own, 0.5)}" for way, own in by_way.items()]
-    return ReadsSection(
-        f"median latency of the successes: {', '.join(words)}" if words else "no read succeeded",
-        (
-            (*_READ_HEADS, *(["in the clients' zone"] if zones else [])),
-            [_read_row(way, own, stores if zones else None) for way, own in by_way.items()],
-        ),
-        (
-            _ZONE_HEADS if described.round_trips_ms else _ZONE_HEADS[:-1],
-            [_zone_row(zone, zones, described) for zone in zones.names] if zones else [],
-        ),
-    )
+    gist = f"median latency of the successes: {', '.join(words)}" if words else "no read succeeded"
+    heads = [*_READ_HEADS, *(["in the clients' zone"] if zones else [])]
+    rows = [Row(_read_row(way, own, stores if zones else None)) for way, own in by_way.items()]
+    tables = [Table(heads, rows, figures=range(1, len(heads)), caption=_CAPTION)]
+    if zones:
+        heads = _ZONE_HEADS if described.round_trips_ms else _ZONE_HEADS[:-1]
+        tables.append(Table(heads, [Row(_zone_row(zone, zones, described)) for zone in zones.names]))
+    return folded("reads", "Reads and zones" if zones else "Reads", gist, tables, is_open=bool(zones))
 
 
 def _zones_in(spec: Mapping[str, Any]) -> tuple[Zones | None, _Described]:

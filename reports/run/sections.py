@@ -2,21 +2,25 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from itertools import starmap
 from typing import Any, Final
 
 import numpy as np
+from markupsafe import Markup
 
 from quorumquake.checkers.run.stats import Outage, by_kind
 from quorumquake.harness.core.text import count, duration, instant, period, printable
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.history import History
-from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.document.model import Figure, Row, Section, Table, folded
 from quorumquake.reports.figures.plots import balance_figure, leader_figure, performance_figure
 from quorumquake.reports.pages.render import BRIEF
-from quorumquake.reports.servers.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words
+from quorumquake.reports.run.facts import request_facts, service_facts
+from quorumquake.reports.servers.leaders import LeaderMove, Term, leaders_words
 from quorumquake.reports.statistics.overview import Frame, Overview, balances, begin_of_epoch, completed
-from quorumquake.reports.words.faults import fault_names, outage_faults
+from quorumquake.reports.words.faults import fault_names, outage_faults, untabled_outage
 from quorumquake.reports.words.operations import OpView, views
 
 _OUTAGES: Final = 20
@@ -24,51 +28,63 @@ _MOVES: Final = 60  # changes of leaders
 _ERRORS_READ: Final = 20_000
 _ERRORS: Final = 12  # kinds of errors
 _STEPS: Final = 300
+_LATENCIES: Final = (
+    "These latencies cover only the successes, from their real start. The limits of a gate also count the operations "
+    "that gave up or never began."
+)
 
-Step = tuple[int, str, str, str]  # the time in ns, who, what happened, the faults in force
+type Step = tuple[int, str, str, str]  # the time in ns, who, what happened, the faults in force
 
 
-def statistics_sections(
-    spec: Mapping[str, Any], history: History, seen: Overview, leaders: Sequence[LeaderChange]
-) -> dict[str, Any]:
-    """Return the template values of the figures and tables that summarize a whole history."""
+def performance_section(
+    results: Results, seen: Overview, figure: Figure, kinds: Mapping[str, Mapping[str, Any]], errors: Sequence[Row]
+) -> Section:
+    """Return the latencies, outages and errors. It is empty without a figure, as for a history without times."""
+    gist = "latency, throughput, errors" + (f", {count(len(seen.outages), 'outage')}" if seen.outages else "")
+    if outage := untabled_outage(results):
+        gist += f"; writes were down for {duration(outage.length)}"
+    heads = ["operation", "number", "ok", "fail", "info", "median", "95 %", "99 %", "slowest ok"]
+    operations = Table(heads, list(starmap(_kind_row, kinds.items())), figures=range(1, 9), caption=_LATENCIES)
+    blocks = [
+        figure,
+        *service_facts(results, seen),
+        *request_facts(results),
+        Section("No operation succeeded", [_outage_table(seen.outages)]),
+        Section("Operations", [operations]),
+        Section("Errors", [Table(["error", "operation", "outcome", "times"], errors)]),
+    ]
+    return folded("performance", "Performance", gist, blocks if figure.html else [])
+
+
+def history_performance(results: Results, history: History, seen: Overview) -> Section:
+    """Return ``performance_section`` for a history that has all of its operations."""
     done = completed(history)
-    begin = begin_of_epoch(history)
-    timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
-    terms = leader_terms(leaders)
-    moves = leader_moves(terms, seen.causes)
-    return {
-        "length_ns": seen.duration_ns - begin,
-        "all_steps": list_steps(history, seen.causes, moves) if spec.get("operations") else [],
-        "performance": performance_figure(done, seen.causes, seen.duration_ns, begin) if timed else "",
-        "kinds": kind_rows(by_kind(history)),
-        "errors": error_rows(history, done),
-        **leaders_section(terms, moves, seen),
-        **balances_section(spec, history, seen, begin),
-    }
+    timed = seen.operations and seen.duration_ns
+    plot = performance_figure(done, seen.causes, seen.duration_ns, begin_of_epoch(history)) if timed else Markup()
+    shaded = f"At least one fault{' or a step of the upgrade' if seen.steps else ''} was in force in the shaded times."
+    figure = Figure(plot, shaded if seen.causes else "")
+    return performance_section(results, seen, figure, by_kind(history), error_rows(history, done))
 
 
-def outage_rows(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:
-    """Return the longest outages in the order of time: when, how long, and the faults at that time."""
+def _outage_table(outages: Sequence[Outage]) -> Table:
+    """Return the longest outages in the order of time."""
     longest = sorted(outages, key=lambda outage: -outage.length)[:_OUTAGES]
-    return [
-        (period(outage.begin, outage.end), duration(outage.length), outage_faults(outage))
+    rows = [
+        Row([period(outage.begin, outage.end), duration(outage.length), outage_faults(outage)])
         for outage in sorted(longest, key=lambda outage: outage.begin)
     ]
+    more = f"and {len(outages) - _OUTAGES} shorter ones." if outages[_OUTAGES:] else ""
+    return Table(["when", "for", "faults"], rows, caption=more)
 
 
-def kind_rows(kinds: Mapping[str, Mapping[str, Any]]) -> list[list[str]]:
-    """Return a table row per kind of operation: name, total, ok, fail, info, and the ok p50, p95, p99 and maximum."""
-    rows: list[list[str]] = []
-    for name, found in kinds.items():
-        counts = [found[outcome] for outcome in ("ok", "fail", "info")]
-        latencies = found["latency_ns"].get("ok", {})
-        quantiles = [duration(latencies[quantile]) if latencies else "-" for quantile in ("p50", "p95", "p99", "max")]
-        rows.append([name, *(f"{count:,}" for count in (sum(counts), *counts)), *quantiles])
-    return rows
+def _kind_row(name: str, found: Mapping[str, Any]) -> Row:
+    counts = [found[outcome] for outcome in ("ok", "fail", "info")]
+    latencies = found["latency_ns"].get("ok", {})
+    quantiles = [duration(latencies[quantile]) if latencies else "-" for quantile in ("p50", "p95", "p99", "max")]
+    return Row([name, *(f"{number:,}" for number in (sum(counts), *counts)), *quantiles])
 
 
-def error_rows(history: History, done: Frame) -> list[tuple[str, str, str, str]]:
+def error_rows(history: History, done: Frame) -> list[Row]:
     """Return (error, operation name, outcome, count) for the most frequent errors of the operations in ``done``.
 
     Only the first ``_ERRORS_READ`` unsuccessful operations count.
@@ -78,39 +94,38 @@ def error_rows(history: History, done: Frame) -> list[tuple[str, str, str, str]]
         op = history.op(position)
         counts["none" if op.error_word is None else printable(op.error_word, BRIEF), op.f, op.type] += 1
     frequent = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:_ERRORS]
-    return [(*error, f"{times:,}") for error, times in frequent]
+    return [Row([*error, f"{times:,}"]) for error, times in frequent]
 
 
-def leaders_section(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderMove], seen: Overview) -> dict[str, Any]:
-    """Return the template values of the report's section on leaders: the figure, a note and the table of changes."""
-    figure, left_out = leader_figure(terms, seen.causes, seen.duration_ns) if terms else ("", 0)
-    words = f"{count(len(moves), 'leader change')}: {leaders_words(moves)}." if moves else "No leader changed."
-    return {
-        "leaders": figure,
-        "leaders_note": words + (f" {count(left_out, 'other region')} not drawn." if left_out else ""),
-        "moves": [
-            (
-                instant(move.at),
-                "PD" if move.group == "pd" else move.group,
-                move.source,
-                move.target or "none",
-                "until the end" if move.without_leader is None else duration(move.without_leader),
-                fault_names(move.faults) or "none",
-            )
-            for move in moves[:_MOVES]
-        ],
-        "moves_left_out": max(len(moves) - _MOVES, 0),
-    }
+def leaders_section(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderMove], seen: Overview) -> Section:
+    """Return the figure of the leaders' ``terms``, and the table of their changes."""
+    figure, left_out = leader_figure(terms, seen.causes, seen.duration_ns) if terms else (Markup(), 0)
+    gist = f"{count(len(moves), 'leader change')}: {leaders_words(moves)}." if moves else "No leader changed."
+    gist += f" {count(left_out, 'other region')} not drawn." if left_out else ""
+    more = f"and {len(moves) - _MOVES} more, in leaders.jsonl. " if moves[_MOVES:] else ""
+    table = Table(
+        ["when", "group", "from", "to", "without leader", "faults"],
+        list(map(_move_row, moves[:_MOVES])),
+        caption=f"{more}Leaders are recorded once a second, so a change appears up to a second late.",
+    )
+    return folded("leaders", "Leaders", gist, [Figure(figure), Section("Leader changes", [table], fold="closed")])
 
 
-def balances_section(spec: Mapping[str, Any], history: History, seen: Overview, begin: int) -> dict[str, Any]:
-    """Return the figure of a bank's balances from the time ``begin`` (ns) on, and a note on the totals.
+def _move_row(move: LeaderMove) -> Row:
+    gap = "until the end" if move.without_leader is None else duration(move.without_leader)
+    faults = fault_names(move.faults) or "none"
+    return Row([instant(move.at), _group_of(move), move.source, move.target or "none", gap, faults])
 
-    The keys are ``balances`` and ``balances_note``. Both values are empty if no balances were read.
-    """
+
+def _group_of(move: LeaderMove) -> str:
+    return "PD" if move.group == "pd" else move.group
+
+
+def balances_sections(spec: Mapping[str, Any], history: History, seen: Overview) -> list[Section]:
+    """Return the figure of a bank's balances, with a note on their totals; nothing if no balances were read."""
     found = balances(history)
     if found is None:
-        return {"balances": "", "balances_note": ""}
+        return []
     options = spec.get("workload_options")
     total = options.get("total") if isinstance(options, Mapping) else None
     total = total if type(total) is int else None
@@ -120,7 +135,15 @@ def balances_section(spec: Mapping[str, Any], history: History, seen: Overview, 
         note += f" {wrong:,} of them saw another total than {total:,}." if wrong else f" All saw a total of {total:,}."
     if found.left_out:
         note += f" {count(found.left_out, 'account')} not drawn."
-    return {"balances": balance_figure(found, total, seen.causes, seen.duration_ns, begin), "balances_note": note}
+    figure = balance_figure(found, total, seen.causes, seen.duration_ns, begin_of_epoch(history))
+    return [folded("balances", "Balances", note, [Figure(figure)])]
+
+
+def steps_section(history: History, faults: Sequence[InjectedFault], moves: Sequence[LeaderMove]) -> Section:
+    """Return the table of all steps of a short run."""
+    rows = list(map(Row, list_steps(history, faults, moves)))
+    gist = "Everything that happened, in order, with the faults in force at that time."
+    return Section("The story", [Table(["when", "who", "what", "faults in force"], rows)], anchor="story", gist=gist)
 
 
 def list_steps(history: History, faults: Sequence[InjectedFault], moves: Sequence[LeaderMove]) -> list[tuple[str, ...]]:
@@ -131,7 +154,7 @@ def list_steps(history: History, faults: Sequence[InjectedFault], moves: Sequenc
     steps += [
         (
             move.at,
-            "PD" if move.group == "pd" else move.group,
+            _group_of(move),
             f"{move.target} leads now, {move.source} led before" if move.target else f"{move.source} leads no more",
             _faults_at(faults, move.at, move.at),
         )

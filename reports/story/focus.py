@@ -143,7 +143,7 @@ def _key_name(history: History, key: Key) -> str:
 
 def _story_txn(history: History, txn: TracedTxn, role: str = "") -> StoryTxn:
     [op] = views(history, [history.number(txn.begin)]).values()
-    title = ", ".join([op.title, *(fact for fact in op.facts if fact.startswith("returned "))])
+    title = ", ".join([op.title, *op.facts]) if op.has_result else op.title
     return StoryTxn(op.index, op.label, title, role, op.outcome, op.begin_ns, op.end_ns, txn.start_ts, txn.commit_ts)
 
 

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.text import abridged, listed, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.panic_words import split_backtrace
@@ -57,13 +57,18 @@ class ShownAnomaly(msgspec.Struct):
         return [op for op, _ in self.steps if op]
 
 
-def show_incidents(history: History, results: Results, traces: Traces) -> list[tuple[Incident, list[OpView]]]:
+def show_incidents(history: History | None, results: Results, traces: Traces) -> list[tuple[Incident, list[OpView]]]:
     """Return each incident (a problem as clients saw it, such as lost writes) with its first few operations."""
+    if history is None:
+        return [(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents]
     return [(incident, list(views(history, incident.ops[:_LINKED], traces).values())) for incident in results.incidents]
 
 
-def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
-    """Return all anomalies for the report, with explanations and log lines; the leading one first."""
+def show_anomalies(history: History | None, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
+    """Return all anomalies for the report, with explanations and log lines; the leading one first.
+
+    The report on a long run passes no ``history``, because only the reports on its epochs show operations.
+    """
     found = leading_first(results)
     shown = [
         _show_anomaly(history, anomaly, logs, results, traces, number=number) for number, anomaly in enumerate(found)
@@ -80,20 +85,18 @@ def anchor_of(anomaly: str) -> str:
 
 
 def _show_anomaly(
-    history: History, anomaly: Anomaly, logs: LogWindows, results: Results, traces: Traces, *, number: int
+    history: History | None, anomaly: Anomaly, logs: LogWindows, results: Results, traces: Traces, *, number: int
 ) -> ShownAnomaly:
     heading, gloss = describe_anomaly(anomaly.name)
-    intro, conclusion = split_explanation(anomaly)
-    ops = views(history, [*(edge.source for edge in anomaly.cycle), *anomaly.ops][: _STEPS * 2], traces)
-    steps: list[tuple[OpView | None, Edge | None]] = [(ops.pop(edge.source, None), edge) for edge in anomaly.cycle]
-    names = [op.label for op, _ in steps if op] + [op.label for op in ops.values()]
-    steps += [(op, None) for op in ops.values()]
-    names = names if len(names) <= 4 else [*names[:3], f"{len(names) - 3} more"]
-    if traces.seed:  # the cause is often in the trace of an operation that is not part of the proof
+    steps = [] if history is None else _steps(history, anomaly, traces)
+    names = [op.label for op, _ in steps if op]
+    names = names if len(names) <= 4 else abridged(names, 3)
+    if history is not None and traces.seed:  # the cause is often in the trace of an operation outside of the proof
         named = views(history, anomaly.about.further_ops[:_STEPS], traces)
         steps += [(op, None) for index, op in named.items() if index not in {own.index for own, _ in steps if own}]
     steps = steps if number < _EXPLAINED else []
-    intro, backtrace = split_backtrace(_DESCRIPTION.sub("", intro) if steps else anomaly.explanation)
+    intro, conclusion = split_explanation(anomaly) if steps else (upper_first(anomaly.text), "")
+    intro, backtrace = split_backtrace(_DESCRIPTION.sub("", intro) if steps else intro)
     return ShownAnomaly(
         title=f"{heading}: {listed(names)}" if names else heading,
         gloss=gloss,
@@ -106,3 +109,10 @@ def _show_anomaly(
         logs=logs.of_operations([op for op, _ in steps[:_STEPS] if op]),
         backtrace=backtrace,
     )
+
+
+def _steps(history: History, anomaly: Anomaly, traces: Traces) -> list[tuple[OpView | None, Edge | None]]:
+    """Return the edges of an anomaly's cycle, each after its source, and then its other operations."""
+    ops = views(history, [*(edge.source for edge in anomaly.cycle), *anomaly.ops][: _STEPS * 2], traces)
+    cycle = [(ops.pop(edge.source, None), edge) for edge in anomaly.cycle]
+    return [*cycle, *((op, None) for op in ops.values())]

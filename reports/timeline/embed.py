@@ -5,23 +5,15 @@ import functools
 import graphlib
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.harness.core.record import Folder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.records.leaders import LeaderChange
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.servers.node_logs import NodeLogs
-from quorumquake.reports.servers.series import Series
-from quorumquake.reports.story.model import Story
 from quorumquake.reports.timeline.payload import Extras, build_payload
-from quorumquake.reports.words.operations import NO_TRACES, Traces
 
 _FOLDER: Final = Path(__file__).parent
 _IMPORT: Final = re.compile(r'^import [^;]* from "(\..*)";\n', re.MULTILINE)
@@ -48,26 +40,8 @@ class Timeline(msgspec.Struct, frozen=True):
     script_hash: str
 
 
-def build_timeline(
-    history: History,
-    results: Results,
-    *,
-    threads: int = 0,
-    leaders: Sequence[LeaderChange] = (),
-    logs: NodeLogs | None = None,
-    traces: Traces = NO_TRACES,
-    names: Mapping[str, str] | None = None,
-    requests: RequestTrace | None = None,
-    story: Story | None = None,
-    series: Series | None = None,
-    folder: Folder | None = None,
-) -> Timeline:
-    """Return the timeline of a history of a run, or from any file that ``check`` takes.
-
-    ``threads`` counts the client threads, 0 if that is not known. ``names`` has the name of the node at each address.
-    The timeline opens at the anomaly of the ``story``. The ``folder`` has the rows of a drill.
-    """
-    extras = Extras(threads, leaders, logs, traces, names or {}, requests, story, series or Series(), folder)
+def build_timeline(history: History, results: Results, extras: Extras) -> Timeline:
+    """Return the timeline of a history of a run, or from any file that ``check`` takes."""
     payload = build_payload(history, results, extras)
     script, script_hash = inline_script(join_modules(_FOLDER / "scripts" / "main.js"))
     return Timeline(

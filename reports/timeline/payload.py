@@ -40,7 +40,7 @@ from quorumquake.reports.timeline.hits import HitFinder, Hits
 from quorumquake.reports.timeline.orders import lab_rows, read_marks
 from quorumquake.reports.timeline.scene import KeptOperations, Scene, find_invocations, select_operations
 from quorumquake.reports.timeline.servers import describe_servers, read_drill_rows
-from quorumquake.reports.words.operations import Traces
+from quorumquake.reports.words.operations import NO_TRACES, Traces
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
 OPERATIONS: Final = 110_000  # the most operations that a timeline keeps
@@ -54,12 +54,16 @@ _SAMPLE: Final = 300  # operations
 
 
 class Extras(msgspec.Struct, frozen=True):
-    """The data of a run that the timeline needs besides the history; see ``build_timeline``."""
+    """The data of a run that the timeline needs besides the history.
 
-    threads: int
-    leaders: Sequence[LeaderChange]
-    logs: NodeLogs | None
-    traces: Traces
+    ``threads`` counts the client threads, 0 if that is not known. ``names`` has the name of the node at each address.
+    The timeline opens at the anomaly of the ``story``. The ``folder`` has the rows of a drill.
+    """
+
+    threads: int = 0
+    leaders: Sequence[LeaderChange] = ()
+    logs: NodeLogs | None = None
+    traces: Traces = NO_TRACES
     names: Mapping[str, str] = frozendict()
     requests: RequestTrace | None = None
     story: Story | None = None

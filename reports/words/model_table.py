@@ -20,7 +20,6 @@ from quorumquake.checkers.register.checker import MODELS
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Validity
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.terminal.text_table import table_lines
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
 # What PostgreSQL and TiDB call the levels. Other databases mean another level by "repeatable read".
@@ -102,13 +101,6 @@ def read_levels(results: Results) -> dict[str, str]:
     """Return for each kind of read the models that it satisfies, if a workload has tested them apart."""
     levels = {verdict.checker: verdict.details[MODELS] for verdict in results.verdicts if MODELS in verdict.details}
     return {reads: boundary_words(models).get("holds", "none") for reads, models in levels.items()}
-
-
-def as_text(models: Mapping[str, Validity]) -> list[str]:
-    """Return the verdicts on consistency models as the aligned lines of a table; none if no model was decided."""
-    rows = [[level, *(cell.state for cell in cells), SQL.get(level, "")] for level, cells in transaction_rows(models)]
-    lines = [["model", *ORDERS, "in SQL"], *rows] if rows else [list(cell) for cell in register_cells(models)]
-    return table_lines(lines)
 
 
 def sql_levels(models: Mapping[str, Validity]) -> dict[str, Validity]:

@@ -66,6 +66,7 @@ class OpView(msgspec.Struct):
         value: value of the completion, or of the invocation if there is none, as JSON.
         trace: its trace, if it sent requests to a service.
         end_index: the index of its completion; None while pending.
+        has_result: its only fact is the value that it returned.
     """
 
     position: int
@@ -81,6 +82,7 @@ class OpView(msgspec.Struct):
     error: str
     trace: TraceLink | None = None
     end_index: int | None = None
+    has_result: bool = False
 
     @property
     def when(self) -> str:
@@ -112,6 +114,9 @@ def _view(
 ) -> OpView:
     last = completion or invocation
     index = history.number(invocation.index)
+    facts = _facts(invocation, last, written)
+    has_result = not facts and last.value not in (None, invocation.value) and not isinstance(last.value, dict)
+    facts = [f"returned {printable(last.value, 60)}"] if has_result else facts
     return OpView(
         position=invocation.index,
         index=index,
@@ -121,11 +126,12 @@ def _view(
         begin_ns=invocation.time,
         end_ns=None if completion is None else completion.time,
         outcome="pending" if completion is None else completion.type,
-        facts=[printable(fact, 120) for fact in _facts(invocation, last, written)],
+        facts=[printable(fact, 120) for fact in facts],
         value=printable(last.value),
         error="" if last.error is None else printable(last.error, 160),
         trace=trace,
         end_index=None if completion is None else history.number(completion.index),
+        has_result=has_result,
     )
 
 
@@ -147,7 +153,7 @@ def title_of(op: Op) -> str:
 
 
 def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
-    """Return short lines on what the completion ``op`` read, wrote, requested or returned.
+    """Return short lines on what the completion ``op`` read, wrote or requested.
 
     Of a read of a bank, only the accounts in ``written`` get a line.
     """
@@ -160,10 +166,9 @@ def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
     wrote = {record.account: record for record in records_of(op, "write")}
     if wrote:
         return [_change(account, read.get(account), wrote.get(account)) for account in sorted(read | wrote)][:_FACTS]
-    if read:
-        return _of_read(list(read.values()), written) if op.f == "read" else [_seen(record) for record in read.values()]
-    has_result = op.value not in (None, invocation.value) and not isinstance(op.value, dict)
-    return [f"returned {printable(op.value, 60)}"] if has_result else []
+    if read and op.f == "read":
+        return _of_read(list(read.values()), written)
+    return [_seen(record) for record in read.values()]
 
 
 def _request(began: int, sent: int, answered: int, status: int, line: str) -> str:

@@ -11,7 +11,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.links import LINKS
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.document.wrapping import first_sentences
-from quorumquake.reports.pages.bug_links import with_bug_links
+from quorumquake.reports.pages.bug_links import link_bugs, recognitions_in
 from quorumquake.reports.run.html import render_report
 from quorumquake.reports.run.sections import list_steps
 from quorumquake.reports.story.focus import find_focus
@@ -65,7 +65,7 @@ def test_a_note_that_is_no_finding_does_not_accuse_the_client():
 def test_only_the_address_of_a_recognised_bug_becomes_a_link():
     anomaly = Anomaly("stale-read", [1], "stale", recognition=Recognition("late", "late", LINK, "", "resembles"))
     results = Results(verdicts=[Verdict("registers", valid=False, anomalies=[anomaly])])
-    assert with_bug_links(f"<b> ({LINK}) (https://example.com)", results) == (
+    assert link_bugs(f"<b> ({LINK}) (https://example.com)", recognitions_in(results)) == (
         f'&lt;b&gt; (<a href="{LINK}">raft-rs#234</a>) (https://example.com)'
     )
 

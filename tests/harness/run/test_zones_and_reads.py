@@ -130,7 +130,7 @@ def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options)
     assert "stale-read-p99" in exact
     assert {name: outcome.measures[name] for name in exact} == pytest.approx(exact, rel=0.01)
     page = (folder / "report.html").read_text()
-    rows = re.findall(r'"read from">(\w+)</td>\s*<td data-label="reads">(\d+)<', page)
+    rows = re.findall(r'"read from">(\w+)</td>\s*<td data-label="reads" class="number">(\d+)<', page)
     assert {way: int(number) for way, number in rows} == {
         way: sum(own.latencies.values()) for way, own in reads.items()
     }

@@ -34,7 +34,7 @@ def bank_history() -> History:
 def text_of(page: str) -> str:
     """What a reader sees, roughly: without tags, style and scripts."""
     body = re.sub(r"<(style|script)\b.*?</\1>", "", page, flags=re.DOTALL)
-    return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", body))
+    return re.sub(r"\s+", " ", re.sub(r"<[^>]*>|&nbsp;", " ", body))
 
 
 def proof_of(page: str) -> str:
@@ -153,7 +153,7 @@ def test_failed_and_open_faults_are_marked() -> None:
     bank.add(8 * SECOND + 1, "nemesis", "info", "start-kill", {"id": 701, "targets": ["kv1"]}, "no such process")
     page = text_of(made.page(made.results(), History.from_ops(bank.ops(), BANK_ENCODER)))
     assert re.search(r"pause kv1 7\.000 to 8\.000 s \? not verified end not removed", page)
-    assert "&#10007; failed error no such process" in page
+    assert "✗ failed error no such process" in page
 
 
 @pytest.mark.long
@@ -206,7 +206,7 @@ def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch
 @pytest.mark.figures
 def test_further_processes_write_the_same_page(bank_history: History, monkeypatch: pytest.MonkeyPatch) -> None:
     alone = made.page(made.results(), bank_history)
-    for module in ("run.html", "timeline.payload"):
+    for module in ("run.body", "timeline.payload"):
         monkeypatch.setattr(f"quorumquake.reports.{module}.PARALLEL_ENTRIES", 0)
     assert made.page(made.results(), bank_history) == alone
 
@@ -241,7 +241,7 @@ def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_pa
     assert re.search(r"12\.055 to 15\.805 s 3\.75 s it began under kill of pd1 and kv2", page)
     assert "5 leader changes: 1 of PD, 4 of regions; up to 5 s without a leader." in page
     assert "15.003 s PD pd1 pd2 3 s kill of pd1 and kv2" in page
-    assert "info 12 (0.34 %)" in page
+    assert "12 info (0.34%)" in page
     assert raw.count('<details class="logs">') == 6  # of five faults, and of the anomaly
     assert page.count("around 12.000 s: injected") == 1
     skewed = re.search(r"around 23\.003 s: removed pd2 (.*?) kv1", page)
@@ -270,7 +270,7 @@ def test_many_unknown_outcomes_are_marked() -> None:
         bank.add(SECOND, 1000 + number, "invoke", "read", {"id": 5000 + number, "via": "scan"})
         bank.add(2 * SECOND, 1000 + number, "info", "read", {"id": 5000 + number, "via": "scan"}, "timeout")
     page = made.page(made.results(), History.from_ops(bank.ops(), BANK_ENCODER))
-    assert re.search(r'<dt>info</dt><dd class="maybe">\d+ \(\d\d %\)</dd>', page)
+    assert re.search(r'\d+ info\s+<span class="sub">\(<span class="is-unsure">\?&nbsp;\d\d%</span>', page)
 
 
 @pytest.mark.long

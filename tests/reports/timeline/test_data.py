@@ -17,6 +17,7 @@ from quorumquake.reports.run.html import render_report
 from quorumquake.reports.timeline import payload
 from quorumquake.reports.timeline.embed import build_timeline
 from quorumquake.reports.timeline.lives import RowCertainty, VersionOrdering
+from quorumquake.reports.timeline.payload import Extras
 from tests.reports import made
 
 ORDERED, TIED, UNKNOWN, NO_VERSION = RowCertainty
@@ -27,7 +28,7 @@ class Data:
     """The data in the page, read as the scripts read it."""
 
     def __init__(self, history, results=None, **extras):
-        markup = build_timeline(history, results or Results(), **extras).markup
+        markup = build_timeline(history, results or Results(), Extras(**extras)).markup
         text = re.findall(r'timeline-data">([^<]*)', markup)[0]
         self.size = len(text)
         firsts = [line.split(" ")[0] for line in text.split("\n")]

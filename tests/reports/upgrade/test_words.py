@@ -145,7 +145,7 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     assert re.search(r"\nkv1 +15 s +5 s +\S+ ms \(\S+ ms\) +2 s +verified\n", text)
     assert max(map(len, text.splitlines())) <= 80
     assert "3 nodes from v8.5.3 to v8.5.4 in 22 s." in page
-    assert len(re.findall(r"(&#10003; |✓&nbsp;)verified", page)) == 4
+    assert len(re.findall(r"✓&nbsp;verified", page)) == 4
     (verdict,) = (
         verdict for verdict in json.loads(results_json(results))["verdicts"] if verdict["checker"] == "upgrade"
     )
