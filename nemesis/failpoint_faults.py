@@ -5,7 +5,7 @@ is allowed only where TiKV does the same work later.
 
 Before you add a point, read its place in TiKV. Leave out points that run for each key of a scan or compaction, or where
 a panic forbids the next start. Add the point to docs/faults.md#failpoints, and with its first release to
-``cluster/tikv/releases.py``.
+``cluster/tikv/releases.py``, whose docstring says where an older one belongs.
 """
 
 from collections.abc import Mapping, Sequence

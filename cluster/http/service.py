@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 import ssl
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, cast
 
@@ -29,7 +29,6 @@ from quorumquake.cluster.facilities import ClientProcesses, Facilities, faciliti
 from quorumquake.harness.core.credentials import public_url, without_secrets, without_values
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.traces import TRACEPARENT, traceparent
 
 
@@ -151,6 +150,8 @@ class ServiceCluster:
         self.deterministic = cluster.deterministic
         self.clock = cluster.clock
         self.faults = cluster.faults
+        self.run = cluster.run
+        self.find_exits = cluster.find_exits
         self.service = service
         self._target = public_url(target)
         self._credentials = credentials  # which the log of the service must not repeat
@@ -160,14 +161,6 @@ class ServiceCluster:
     def nodes(self) -> tuple[Node, ...]:
         """The servers of the cluster."""
         return self._cluster.nodes
-
-    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
-        """Run the coroutine on the wrapped cluster's event loop, in real or virtual time, and return its result."""
-        return self._cluster.run(main)
-
-    async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
-        """Return the servers of the cluster that have ended by themselves."""
-        return await self._cluster.find_exits(origin_ns)
 
     def facilities(self) -> Facilities:
         """Return the wrapped cluster's optional components, with ``service`` and ``proxy`` set to this service's."""

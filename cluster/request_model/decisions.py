@@ -213,7 +213,7 @@ class Decisions(Records):
         self.committed.update(txn for _, txn in targets if outcomes[txn])
         return {}
 
-    def heart_beat(self, request: Message) -> Message:
+    def txn_heart_beat(self, request: Message) -> Message:
         """Answer ``KvTxnHeartBeat``. Only a pipelined transaction can raise its ``min_commit_ts`` this way."""
         key, start_ts = request["primary_lock"], request["start_version"]
         row = self.row(key)

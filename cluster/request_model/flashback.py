@@ -16,7 +16,7 @@ class Flashback(Decisions):
         super().__init__()
         self.in_flashback: set[tuple[str, str]] = set()
 
-    def prepare_flashback(self, request: Message) -> Message:
+    def prepare_flashback_to_version(self, request: Message) -> Message:
         """Answer ``KvPrepareFlashbackToVersion``."""
         self.in_flashback.add(self.region)
         start_ts = request["start_ts"]
@@ -29,7 +29,7 @@ class Flashback(Decisions):
             self.put_lock(key, Lock(kind, start_ts, key, value=value, txn_size=1))
         return {}
 
-    def flashback(self, request: Message) -> Message:
+    def flashback_to_version(self, request: Message) -> Message:
         """Answer ``KvFlashbackToVersion``."""
         if self.region not in self.in_flashback:
             return {"region_error": {"flashback_not_prepared": {}}}

@@ -108,11 +108,11 @@ class Reads(Records):
                 left -= len(locks)
         return message(locks=infos)
 
-    def mvcc_by_key(self, request: Message) -> Message:
+    def mvcc_get_by_key(self, request: Message) -> Message:
         """Answer ``MvccGetByKey``."""
         return {"info": _mvcc_info(self.row(request["key"]))}
 
-    def mvcc_by_start_ts(self, request: Message) -> Message:
+    def mvcc_get_by_start_ts(self, request: Message) -> Message:
         """Answer ``MvccGetByStartTs`` with the first record of the transaction, and the older ones of its key."""
         for key in self.keys_between():
             row = self.rows[key]

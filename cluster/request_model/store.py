@@ -1,5 +1,7 @@
 """The whole model: it passes each call to its method, and plays the events of the store."""
 
+import functools
+import re
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,58 +17,16 @@ from quorumquake.harness.records.fuzz.requests import END, FIRST, Ask, Message, 
 
 __all__ = ["ModelPanic", "ModelStore"]
 
-_METHODS: Final = frozendict({
-    "KvGet": "get",
-    "KvBatchGet": "batch_get",
-    "KvScan": "scan",
-    "KvBufferBatchGet": "buffer_batch_get",
-    "KvScanLock": "scan_lock",
-    "MvccGetByKey": "mvcc_by_key",
-    "MvccGetByStartTs": "mvcc_by_start_ts",
-    "KvPessimisticLock": "pessimistic_lock",
-    "KVPessimisticRollback": "pessimistic_rollback",
-    "KvPrewrite": "prewrite",
-    "KvFlush": "flush",
-    "KvCommit": "commit",
-    "KvBatchRollback": "batch_rollback",
-    "KvCleanup": "cleanup",
-    "KvCheckTxnStatus": "check_txn_status",
-    "KvCheckSecondaryLocks": "check_secondary_locks",
-    "KvResolveLock": "resolve_lock",
-    "KvTxnHeartBeat": "heart_beat",
-    "BroadcastTxnStatus": "broadcast_txn_status",
-    "KvPrepareFlashbackToVersion": "prepare_flashback",
-    "KvFlashbackToVersion": "flashback",
-    "RawGet": "raw_get",
-    "RawGetKeyTTL": "raw_get_key_ttl",
-    "RawBatchGet": "raw_batch_get",
-    "RawPut": "raw_put",
-    "RawBatchPut": "raw_batch_put",
-    "RawCompareAndSwap": "raw_compare_and_swap",
-    "RawDelete": "raw_delete",
-    "RawBatchDelete": "raw_batch_delete",
-    "RawDeleteRange": "raw_delete_range",
-    "RawScan": "raw_scan",
-    "RawBatchScan": "raw_batch_scan",
-    "RawChecksum": "raw_checksum",
-    "queue": "queue",
-    "wake": "wake",
-    "subscribe": "subscribe",
-    "abandon-scan": "abandon_scan",
-    "drain": "drain",
-    "begin": "begin",
-    "pause": "pause",
-    "resume": "resume",
-    "set": "configure",
-    "split": "split",
-    "merge": "merge",
-    "change-leader": "change_leader",
-    "restart": "restart",
-    "safe-point": "set_safe_point",
-    "compact": "compact",
-})
+_RENAMED: Final = frozendict({"set": "configure", "safe-point": "set_safe_point"})  # see ``_method_of``
 _WITH_ERROR_LIST: Final = {"KvPrewrite", "KvFlush", "KvPessimisticLock", "queue", "wake"}
 _IN_MEMORY_LOCKS: Final = ("pessimistic-txn.pipelined", "pessimistic-txn.in-memory")
+
+
+@functools.cache
+def _method_of(call: str) -> str:
+    """Return the name of the method that answers a call: ``batch_get`` for ``KvBatchGet``."""
+    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+", re.sub("^K[vV]", "", call))
+    return _RENAMED.get(call) or "_".join(words).lower()
 
 
 class ModelStore(Reads, Locks, Prewrites, Flashback, Feed, Raw):
@@ -86,7 +46,7 @@ class ModelStore(Reads, Locks, Prewrites, Flashback, Feed, Raw):
             return {"region_error": {"flashback_in_progress": {}}}
         self.before = dict(self.rows)
         try:
-            answer = getattr(self, _METHODS[call])(ask.request)
+            answer = getattr(self, _method_of(call))(ask.request)
         except Refused as refused:
             self.undo()
             return {"errors": [refused.error]} if call in _WITH_ERROR_LIST else {"error": refused.error}

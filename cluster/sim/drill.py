@@ -5,7 +5,6 @@ from collections.abc import Sequence
 
 from quorumquake.cluster.api.drill import PD_GROUP, SeenRegion, SeenStores
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.stalls import state_of
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -40,7 +39,7 @@ class SimLookout:
 
     def _newest(self) -> dict[int, tuple[wire.Region, str]]:
         """Return each region with its leader, which is empty if no running replica leads."""
-        peers = [(peer, name) for name, server in self._tikv.items() if _runs(server) for peer in server.peers()]
+        peers = [(peer, name) for name, server in self._tikv.items() if server.runs for peer in server.peers()]
         peers.sort(key=lambda pair: (pair[0].raft.is_leader, pair[0].raft.term))
         return {
             peer.region.id: (peer.region, name if peer.raft.is_leader else "") for peer, name in peers if peer.region
@@ -52,11 +51,11 @@ class SimLookout:
 
     async def pd_leader(self) -> str:
         """Return the member that serves timestamps."""
-        return next((name for name, member in self._pd.items() if _runs(member) and member.is_leader), "")
+        return next((name for name, member in self._pd.items() if member.runs and member.is_leader), "")
 
     async def stores(self) -> SeenStores:
         """Return which stores run. The simulated PD evicts none."""
-        return SeenStores({name: "Up" if _runs(server) else "Disconnected" for name, server in self._tikv.items()})
+        return SeenStores({name: "Up" if server.runs else "Disconnected" for name, server in self._tikv.items()})
 
     async def sync_state(self) -> tuple[str, int]:
         """Return no state, because the simulated PD has no DR Auto-Sync."""
@@ -64,7 +63,7 @@ class SimLookout:
 
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Return the state of a replica on a running server."""
-        if not _runs(self._pd.get(node) or self._tikv[node]):
+        if not (self._pd.get(node) or self._tikv[node]).runs:
             return "it does not run"
         holder = self._pd[node] if group == PD_GROUP else self._tikv[node].peer(group)
         return "the store has no such replica" if holder is None else state_of(holder.raft)
@@ -90,7 +89,3 @@ class SimLookout:
 
     async def close(self) -> None:
         """Do nothing."""
-
-
-def _runs(node: SimNode) -> bool:
-    return node.alive and not node.paused

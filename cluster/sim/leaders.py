@@ -51,11 +51,11 @@ class SimLeaders(CombinedFaults):
 
     def pd_leader(self) -> str | None:
         """Return the PD member that serves timestamps."""
-        return next((member.name for member in self._pd if _runs(member) and member.is_leader), None)
+        return next((member.name for member in self._pd if member.runs and member.is_leader), None)
 
     def region(self, key: bytes) -> wire.Region | None:
         """Return the region of a key, in the newest version that a running server has."""
-        found = [region for server in self._tikv if _runs(server) for region in server.regions()]
+        found = [region for server in self._tikv if server.runs for region in server.regions()]
         return max(
             (region for region in found if region.contains(key)), key=lambda region: region.epoch.version, default=None
         )
@@ -74,7 +74,7 @@ class SimLeaders(CombinedFaults):
         region = self.region(key)
         if region is None:
             return None
-        leading = [server for server in self._tikv if _runs(server) and server.leads(region.id)]
+        leading = [server for server in self._tikv if server.runs and server.leads(region.id)]
         return max(leading, key=lambda server: server.term(region.id)).name if leading else None
 
     def leaders(self) -> Mapping[str, str]:
@@ -111,7 +111,7 @@ class SimLeaders(CombinedFaults):
         await wait_until(self._loop, lambda: self.region_leader(key) is not None, _LIMIT_NS)
         before = self.region_leader(key)
         region = self.region(key)
-        running = [server.name for server in self._tikv if _runs(server)]
+        running = [server.name for server in self._tikv if server.runs]
         targets = [peer for peer in region.peers if peer != before and peer in running] if region else []
         if before is None or region is None or not targets:
             return Evidence(False, {"before": before, "after": None})
@@ -136,7 +136,7 @@ class SimLeaders(CombinedFaults):
 
     async def incomplete_regions(self) -> int:
         """Count the regions whose leader does not have all replicas."""
-        running = [server for server in self._tikv if _runs(server)]
+        running = [server for server in self._tikv if server.runs]
         regions = self._regions()
         return sum(not any(server.has_all_replicas(region.id) for server in running) for region in regions)
 
@@ -196,7 +196,3 @@ class SimLeaders(CombinedFaults):
             if self._loop.now() >= deadline:
                 return False
             await self._loop.sleep_until(self._loop.now() + SECOND // 10)
-
-
-def _runs(node: SimNode) -> bool:
-    return node.alive and not node.paused

@@ -90,6 +90,11 @@ class SimNode:
         self.incarnation = 0
         self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
 
+    @property
+    def runs(self) -> bool:
+        """Whether the process is neither dead nor paused."""
+        return self.alive and not self.paused
+
     # Clocks.
 
     def monotonic(self) -> int:

@@ -71,10 +71,7 @@ def _modelled(settings: Sequence[str], usual: SimTimers) -> list[dict[str, Any]]
         raise UsageError(f"--set {others[0]} needs --cluster docker: the simulation models only {listed(known)}")
     tables = {role: table_of(values | settings_of_role(settings, role)) for role, values in defaults.items()}
     for role, table in tables.items():
-        try:
-            require_types(role, table)
-        except UsageError as error:
-            raise UsageError(f"--set {role}.{error}") from None
+        require_types(role, table, f"--set {role}.")
     return list(tables.values())
 
 

@@ -35,7 +35,7 @@ POLL_S: Final = 0.02
 _NO_TAP: Final = Capability(False, "with this client library it needs the client proxy of --cluster docker")
 
 
-def cut_capability(client: Library, proxy: Proxy | None) -> Capability:
+def _cut_capability(client: Library, proxy: Proxy | None) -> Capability:
     """Return whether the connections of this library can be cut, and which options the run lacks for that."""
     lacking = []
     if isinstance(client, LibraryFacts):
@@ -48,16 +48,15 @@ def cut_capability(client: Library, proxy: Proxy | None) -> Capability:
     return Capability(False, f"it needs {' and '.join(lacking)}") if lacking else Capability(available=True)
 
 
-def driver_capabilities(client: Library) -> dict[str, Capability]:
-    """Return which faults of requests and commits a driver can get; empty for tikv-client and the pinned client-go."""
-    if not isinstance(client, LibraryFacts):
-        return {}
-    if client.has_own_faults:
-        return dict.fromkeys((DISTURB_REQUESTS, HURRY_COMMITS), Capability(available=True))
-    return {
-        DISTURB_REQUESTS: Capability(available=True) if client.has_relay else _NO_TAP,
-        HURRY_COMMITS: Capability(False, f"it needs {CLIENT_GO}"),
-    }
+def client_capabilities(client: Library, proxy: Proxy | None) -> dict[str, Capability]:
+    """Return which faults of connections, requests and commits this library can get on any cluster."""
+    found = {CUT_CONNECTIONS: _cut_capability(client, proxy)}
+    if client == CLIENT_GO or (isinstance(client, LibraryFacts) and client.has_own_faults):
+        found[HURRY_COMMITS] = found[DISTURB_REQUESTS] = Capability(available=True)
+    elif isinstance(client, LibraryFacts):
+        found[DISTURB_REQUESTS] = Capability(available=True) if client.has_relay else _NO_TAP
+        found[HURRY_COMMITS] = Capability(False, f"it needs {CLIENT_GO}")
+    return found
 
 
 class ClientLinks:
@@ -76,15 +75,8 @@ class ClientLinks:
 
     def capabilities(self, client: Library) -> dict[str, Capability]:
         """Return which faults of the clients are possible with this library."""
-        cuts = cut_capability(client, self.proxy)
-        others = [HURRY_COMMITS, DISTURB_REQUESTS] if client == CLIENT_GO else []
-        if cuts.available:
-            others.append(CUT_OFF_CLIENTS)
-        return {
-            CUT_CONNECTIONS: cuts,
-            **dict.fromkeys(others, Capability(available=True)),
-            **driver_capabilities(client),
-        }
+        found = client_capabilities(client, self.proxy)
+        return found | {CUT_OFF_CLIENTS: Capability(available=True)} if found[CUT_CONNECTIONS].available else found
 
     def use_proxy(self) -> None:
         """Let the clients connect through a proxy. Call this before ``open``."""

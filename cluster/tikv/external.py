@@ -9,10 +9,7 @@ from typing import Any, Final
 from quorumquake.cluster.api import (
     ABILITIES,
     ASPECTS,
-    CUT_CONNECTIONS,
     CUT_OFF_CLIENTS,
-    DISTURB_REQUESTS,
-    HURRY_COMMITS,
     INJECTIONS,
     KILL_CLIENT,
     READ_REPLICAS,
@@ -29,7 +26,7 @@ from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
-from quorumquake.cluster.tikv.client_links import cut_capability, driver_capabilities
+from quorumquake.cluster.tikv.client_links import client_capabilities
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.pd.api import PdApi
@@ -83,16 +80,12 @@ class ExternalCluster:
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return which faults and abilities are available. Faults can hit only the harness's own clients."""
-        names = (*INJECTIONS, *ASPECTS, *ABILITIES)
-        unsupported = {name: Capability(available=False, reason=REASON) for name in names}
-        of_library = library.abilities(self._client)
-        possible: dict[str, Capability] = dict.fromkeys((KILL_CLIENT, TIMESTAMPS), Capability(available=True))
+        found: dict[str, Capability] = dict.fromkeys((*INJECTIONS, *ASPECTS, *ABILITIES), Capability(False, REASON))
+        found[KILL_CLIENT] = found[TIMESTAMPS] = Capability(available=True)
         if self._client == library.CLIENT_GO:
-            possible[HURRY_COMMITS] = possible[DISTURB_REQUESTS] = Capability(available=True)
-            unsupported[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
-        cuts = cut_capability(self._client, self.proxy)
-        unsupported |= driver_capabilities(self._client)
-        return unsupported | possible | {name: of_library[name] for name in _OF_LIBRARY} | {CUT_CONNECTIONS: cuts}
+            found[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
+        of_library = library.abilities(self._client)
+        return found | {name: of_library[name] for name in _OF_LIBRARY} | client_capabilities(self._client, self.proxy)
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""

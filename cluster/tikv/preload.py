@@ -15,9 +15,7 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.cluster.api import OnStep
-from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PRELOAD_START
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError
@@ -52,7 +50,7 @@ class Census(msgspec.Struct, frozen=True):
     def lacking_leaders(self, stores: int) -> int:
         """Return how many leaders must move until each of so many stores has a fair share."""
         led = [*self.leaders.values(), *[0] * (stores - len(self.leaders))]
-        return sum(max(int(_FAIR_SHARE * self.regions / stores) - each, 0) for each in led)
+        return sum(max(int(_FAIR_SHARE * self.regions / stores) - leaders, 0) for leaders in led)
 
 
 class _Reply(msgspec.Struct, frozen=True):
@@ -139,10 +137,8 @@ class Preloader:
             await self._cluster.api.pause_scheduler(_EVICTOR, seconds)
 
     async def _load(self, on_step: OnStep, log: BinaryIO) -> Census:
-        api, addresses = self._cluster.api, self._cluster.pd_addresses
-        command = [str(await asyncio.to_thread(build_program)), "--backups", *api.access.words(), ",".join(addresses)]
-        environment = go_environment(addresses[0])
-        async with numbered_calls("the program that preloads", _Reply, command, environment, log) as calls:
+        api, pd = self._cluster.api, self._cluster.pd_addresses
+        async with numbered_calls("the program that preloads", "--backups", _Reply, pd, api.access, log) as calls:
             calls.send()  # the set-up of backups, of which it needs nothing
             loader = _Loader(calls, api, self.preload, on_step)
             await loader.split()

@@ -9,16 +9,9 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import httpx
 
 from quorumquake.cluster.api.stalls import Answer, MetLock, Route, SafeTs
-from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.clients.client_go.stalls import (
-    ProbeProcess,
-    ProbeReply,
-    RegionView,
-    StoreView,
-    probe_process,
-)
+from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
+from quorumquake.cluster.tikv.clients.client_go.stalls import ProbeReply, RegionView, StoreView
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
@@ -53,9 +46,8 @@ class ProbedCluster(NamedTuple):
 @contextlib.asynccontextmanager
 async def open_probes(cluster: ProbedCluster, log: BinaryIO | None = None) -> AsyncIterator[TikvProbes]:
     """Yield the probes of a cluster. Raise an EnvironmentFailure if PD does not answer at the start."""
-    addresses = cluster.pd_addresses()
-    command = [str(await asyncio.to_thread(build_program)), "--stalls", *cluster.access.words(), ",".join(addresses)]
-    async with probe_process(command, go_environment(addresses[0]), log) as process:
+    pd, access = cluster.pd_addresses(), cluster.access
+    async with numbered_calls("the program of the probes", "--stalls", ProbeReply, pd, access, log) as process:
         probes = TikvProbes(cluster, process)
         try:
             await probes.start()
@@ -67,7 +59,7 @@ async def open_probes(cluster: ProbedCluster, log: BinaryIO | None = None) -> As
 class TikvProbes:
     """See ``cluster.api.stalls.Probes``. It learns of new stores from ``routes``."""
 
-    def __init__(self, cluster: ProbedCluster, process: ProbeProcess) -> None:
+    def __init__(self, cluster: ProbedCluster, process: NumberedCalls[ProbeReply]) -> None:
         self._cluster = cluster
         self._process = process
         self._http: dict[str, httpx.AsyncClient] = {}  # by server, so that a frozen one cannot take all connections

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, backup_process
-from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
+from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
+from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.stalls import ProbedCluster, open_probes
 from quorumquake.harness.feature import Run
@@ -51,8 +51,9 @@ async def own_backups(run: Run) -> AsyncIterator[NumberedCalls[BackupReply]]:
     """Yield the process that coordinates backups. PD must answer at the start."""
     assert run.folder is not None
     with run.folder.clients.open("ab") as log:
-        async with backup_process(run.cluster.pd_addresses, _access_of(run), log) as process:
-            yield process
+        pd, access = run.cluster.pd_addresses, _access_of(run)
+        async with numbered_calls("the coordinator of the backups", "--backups", BackupReply, pd, access, log) as calls:
+            yield calls
 
 
 def _access_of(run: Run) -> Access:

@@ -5,6 +5,7 @@ import re
 import tomllib
 from typing import Any, Final, NamedTuple
 
+from quorumquake.cluster.tikv.settings.values import value_at
 from quorumquake.harness.core.sizes import parse_size
 
 _GB: Final = 1 << 30
@@ -43,20 +44,14 @@ def disk_size(role: str, config: bytes, preloaded: int = 0) -> DiskSize:
     with contextlib.suppress(ValueError):
         settings = tomllib.loads(config.decode())
     if role == "pd":
-        return DiskSize((_bytes_at(settings, "quota-backend-bytes") or _ROOM) + _GB, 0)  # and etcd's log
-    reserve = _bytes_at(settings, "storage", "reserve-space")
+        return DiskSize((parse_size(value_at(settings, "quota-backend-bytes")) or _ROOM) + _GB, 0)  # and etcd's log
+    reserve = parse_size(value_at(settings, "storage.reserve-space"))
     reserve = _DEFAULT_RESERVE if reserve is None else reserve
     room = _ROOM + room_for(preloaded)
-    size = max(_bytes_at(settings, "raftstore", "capacity") or room + 2 * reserve, 2 * reserve, _SMALLEST)
+    size = max(parse_size(value_at(settings, "raftstore.capacity")) or room + 2 * reserve, 2 * reserve, _SMALLEST)
     return DiskSize(size, reserve and max(reserve, size // 20))  # TiKV reserves at least 5 %, or nothing
 
 
 def is_low_space(free: int, size: int, low_space_ratio: float = 0.8) -> bool:
     """Whether PD considers the disk too full for another replica, in a cluster with few regions."""
     return free <= _AMPLE and free < size * (1 - low_space_ratio)
-
-
-def _bytes_at(settings: Any, *path: str) -> int | None:
-    for name in path:
-        settings = settings.get(name) if isinstance(settings, dict) else None
-    return parse_size(settings)

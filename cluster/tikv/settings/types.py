@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.tikv.settings.machine_share import is_pool, is_size
-from quorumquake.cluster.tikv.settings.values import Table, each_setting, laid_over, table_with
+from quorumquake.cluster.tikv.settings.values import Table, each_setting, laid_over, table_of
 from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
@@ -63,22 +63,20 @@ _OF_PD: Final = frozendict({
 })
 
 
-def require_types(role: str, settings: Table) -> None:
-    """Raise a UsageError that names the first key whose value a ``pd`` or ``tikv`` server could not read."""
+def require_types(role: str, settings: Table, prefix: str = "") -> None:
+    """Raise a UsageError if a ``pd`` or ``tikv`` server could not read a value. It names the key after ``prefix``."""
     for key, value in each_setting(settings):
         if (wanted := _type_of(role, key)) and not wanted.accepts(value):
             hint = "" if _unquoted(value, wanted) is None else ": remove its quotes"
             shown = repr(value) if isinstance(value, float) else toml_value(value)  # toml_value writes 4.0 as 4
-            raise UsageError(f"{printable(key)} must be {wanted.noun}, not {printable(shown, 40)}{hint}")
+            raise UsageError(f"{prefix}{printable(key)} must be {wanted.noun}, not {printable(shown, 40)}{hint}")
 
 
 def without_quotes(role: str, settings: dict[str, Any]) -> tuple[dict[str, Any], list[str]]:
     """Return the settings with numbers and booleans in place of their texts, and the keys of these."""
     values = {key: _unquoted(value, _type_of(role, key)) for key, value in each_setting(settings)}
-    keys = [key for key, value in values.items() if value is not None]
-    for key in keys:
-        settings = laid_over(settings, table_with(key, values[key]))
-    return settings, keys
+    unquoted = {key: value for key, value in values.items() if value is not None}
+    return laid_over(settings, table_of(unquoted)), list(unquoted)
 
 
 def _type_of(role: str, key: str) -> _Type | None:

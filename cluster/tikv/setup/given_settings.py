@@ -15,10 +15,7 @@ def require_possible(settings: Collection[str]) -> None:
     """Raise a UsageError if a value has the wrong type, or does not fit a cluster in Docker."""
     for role in ("tikv", "pd"):
         table = table_of(settings_of_role(settings, role))
-        try:
-            require_types(role, table)
-        except UsageError as error:
-            raise UsageError(f"--set {role}.{error}") from None
+        require_types(role, table, f"--set {role}.")
         if changes := fit_settings(role, table).changes:
             raise UsageError(f"--set {role}.{changes[0].key} is not possible, because {changes[0].why}")
     if "storage.api-version" in settings_of_role(settings, "tikv"):

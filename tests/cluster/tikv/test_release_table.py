@@ -16,6 +16,7 @@ from quorumquake.harness.records.fuzz.steps import KINDS
 from quorumquake.harness.table.engine import engine_settings
 from quorumquake.nemesis.failpoint_faults import FailpointDelay, FailpointPanic
 from quorumquake.nemesis.setting_faults import VALUES
+from tests.cluster.tikv import looked_up_names
 
 UNPERSISTED = "raftstore.max-apply-unpersisted-log-limit"
 ALL_LIMITS = ",".join(LIMIT_NAMES)
@@ -39,13 +40,13 @@ def test_the_table_has_exactly_the_settings_that_stores_can_get():
     used |= {key for name in ("deep", "restored", "api-v1", "api-v2") for key, _ in each_setting(layer_named(name))}
     used |= set(settings(setup_of("", EVERY_NEED, small_limits=ALL_LIMITS, tick_ms=400)))
     used |= set(engine_settings(4, {}))
-    assert used == releases.SETTINGS
+    assert used == looked_up_names.SETTINGS
 
 
 def test_the_table_has_the_settings_of_pd_and_each_failpoint_and_call():
     of_pd = settings(setup_of("", small_limits=ALL_LIMITS, api_version=2, keyspace="mine"), "pd")
-    assert {*of_pd, f"schedule.{STORE_DOWN_TIME}"} <= releases.PD_SETTINGS
-    assert {*FailpointDelay.allowed, *FailpointPanic.allowed} == releases.FAILPOINTS
+    assert {*of_pd, f"schedule.{STORE_DOWN_TIME}"} <= looked_up_names.PD_SETTINGS
+    assert {*FailpointDelay.allowed, *FailpointPanic.allowed} == looked_up_names.FAILPOINTS
     assert releases.CALLS_SINCE.keys() - KINDS == {"safe-ts"}
 
 

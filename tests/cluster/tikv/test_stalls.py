@@ -3,13 +3,17 @@
 import asyncio
 import json
 import sys
+from operator import attrgetter
 
 import httpx
+import msgspec
 import pytest
 
 from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
+from quorumquake.cluster.tikv.clients.client_go.line_process import start_process
+from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
+from quorumquake.cluster.tikv.clients.client_go.stalls import ProbeReply
 from quorumquake.cluster.tikv.stalls import ProbedCluster, TikvProbes
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -33,8 +37,12 @@ def routes(addresses):
 
 def with_replies(replies, work, cluster=CLUSTER):
     async def main():
-        async with probe_process([sys.executable, "-c", PROGRAM, json.dumps(replies)]) as process:
-            await work(TikvProbes(cluster, process))
+        command = [sys.executable, "-c", PROGRAM, json.dumps(replies)]
+        process = await start_process(command, None, None, msgspec.json.Decoder(ProbeReply).decode, attrgetter("id"))
+        try:
+            await work(TikvProbes(cluster, NumberedCalls("the program of the probes", process)))
+        finally:
+            await process.close()
 
     asyncio.run(main())
 

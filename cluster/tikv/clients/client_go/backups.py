@@ -1,15 +1,8 @@
-"""The Go process that coordinates backups, and its replies: see ``cluster/go/backups``. Stores appear by address."""
+"""The replies of the Go process that coordinates backups: see ``cluster/go/backups``. Stores appear by address."""
 
-import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Sequence
-from typing import BinaryIO, Literal
+from typing import Literal
 
 import msgspec
-
-from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 
 
 class Digest(msgspec.Struct, kw_only=True):
@@ -67,11 +60,3 @@ class BackupReply(msgspec.Struct, frozen=True):
     outcomes: dict[int, int] = {}
     absent: list[int] = []
     safe_ts: list[int] = []
-
-
-@contextlib.asynccontextmanager
-async def backup_process(pd: Sequence[str], access: Access, log: BinaryIO) -> AsyncIterator[NumberedCalls[BackupReply]]:
-    """Run the program until the block ends. The first line that it gets must be its set-up."""
-    command = [str(await asyncio.to_thread(build_program)), "--backups", *access.words(), ",".join(pd)]
-    async with numbered_calls("the coordinator of the backups", BackupReply, command, None, log) as process:
-        yield process

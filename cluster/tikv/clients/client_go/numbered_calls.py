@@ -1,13 +1,17 @@
 """The requests of probes and backups: each has a number and a limit, and the program carries out many at once."""
 
+import asyncio
 import contextlib
 import itertools
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from operator import attrgetter
 from typing import Any, BinaryIO, Final
 
 import msgspec
 
+from quorumquake.cluster.connections.tunnels import go_environment
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, NoReply, start_process
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -41,13 +45,17 @@ class NumberedCalls[R]:
 
 
 @contextlib.asynccontextmanager
-async def numbered_calls[R](
-    name: str, reply_type: type[R], command: Sequence[str], environment: Mapping[str, str] | None, log: BinaryIO | None
+async def numbered_calls[R](  # noqa: PLR0917 (all of different types)
+    name: str, mode: str, reply_type: type[R], pd_addresses: Sequence[str], access: Access, log: BinaryIO | None
 ) -> AsyncIterator[NumberedCalls[R]]:
-    """Run a program until the block ends. The field ``id`` of a reply is the number of its request."""
+    """Run the Go program in a ``mode`` such as ``--stalls`` until the block ends. Its first line must be the set-up.
+
+    The field ``id`` of a reply is the number of its request.
+    """
+    command = [str(await asyncio.to_thread(build_program)), mode, *access.words(), ",".join(pd_addresses)]
     decode = msgspec.json.Decoder(reply_type).decode
     try:
-        process = await start_process(command, environment, log, decode, attrgetter("id"))
+        process = await start_process(command, go_environment(pd_addresses[0]), log, decode, attrgetter("id"))
     except OSError as error:
         raise EnvironmentFailure(f"{name} cannot start: {error}") from None
     try:

@@ -1,13 +1,8 @@
-"""The Go process that sends the requests of probes, and its messages: see ``cluster/go/stalls``."""
-
-from collections.abc import Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
-from typing import BinaryIO
+"""The replies of the Go process that sends the requests of probes: see ``cluster/go/stalls``."""
 
 import msgspec
 
 from quorumquake.cluster.api.stalls import MetLock, Outcome
-from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 from quorumquake.harness.records.stalls.probes import LockState, ReplicaRecords
 
 
@@ -58,13 +53,3 @@ class ProbeReply(msgspec.Struct, frozen=True):
     stores: list[StoreView] = []
     member: MemberView | None = None
     records: ReplicaRecords | None = None
-
-
-ProbeProcess = NumberedCalls[ProbeReply]
-
-
-def probe_process(
-    command: Sequence[str], environment: Mapping[str, str] | None = None, log: BinaryIO | None = None
-) -> AbstractAsyncContextManager[ProbeProcess]:
-    """Run the program until the block ends."""
-    return numbered_calls("the program of the probes", ProbeReply, command, environment, log)

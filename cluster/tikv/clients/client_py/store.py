@@ -118,29 +118,15 @@ class TikvStore:
         Raises:
             Aborted: it failed or timed out.
         """
-        loop = asyncio.get_running_loop()
-        answer = asyncio.ensure_future(calling)
-        has_expired = False
-
-        def expire() -> None:
-            nonlocal has_expired
-            has_expired = answer.cancel()
-
-        timer = loop.call_later(timeout_s, expire)  # much cheaper than asyncio.timeout
         try:
-            return await answer
-        except asyncio.CancelledError:
-            task = asyncio.current_task()
-            if not has_expired or (task is not None and task.cancelling()):
-                raise
+            return await asyncio.wait_for(calling, timeout_s)
+        except TimeoutError:
             raise UnavailableBeforeCommit(f"no response within {timeout_s:g} s") from None
         except RuntimeError as error:
             failure = error_before_commit(str(error))
             if connection_is_lost(str(failure)):
                 self._connection = None  # active transactions keep it until they have ended
             raise failure from None
-        finally:
-            timer.cancel()
 
     def forget(self, txn: TikvTxn) -> None:
         """Stop tracking a transaction, because it has ended."""

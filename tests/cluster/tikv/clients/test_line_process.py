@@ -10,7 +10,7 @@ from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.clients.client_go import mvcc, numbered_calls
 from quorumquake.cluster.tikv.clients.client_go.fuzz import interpreter
 from quorumquake.cluster.tikv.clients.client_go.line_process import NoReply
-from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
+from quorumquake.cluster.tikv.clients.client_go.stalls import ProbeReply
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import until_true
 from tests.support.programs import program_of
@@ -127,7 +127,8 @@ def test_a_cancelled_reading_ends_its_process(read, tmp_path):
 
 def test_numbered_calls_go_on_after_a_timeout(script, monkeypatch):
     async def main(path):
-        async with probe_process([str(path)]) as calls:
+        monkeypatch.setattr(numbered_calls, "build_program", lambda: path)
+        async with numbered_calls.numbered_calls("it", "--stalls", ProbeReply, ["127.0.0.1:1"], PLAIN, None) as calls:
             with monkeypatch.context() as patch:
                 patch.setattr(numbered_calls, "_GRACE_S", 0)
                 with pytest.raises(EnvironmentFailure, match="not answered"):

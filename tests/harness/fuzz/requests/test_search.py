@@ -42,8 +42,8 @@ ONE_PHASE = "1 begin one-phase; 1 write a; 1 prewrite; 1 commit"
 class LongerHeartbeat(ModelStore):
     """A harmless change that no client reacts to."""
 
-    def heart_beat(self, request):
-        return {"lock_ttl": super().heart_beat(request)["lock_ttl"] + 1}
+    def txn_heart_beat(self, request):
+        return {"lock_ttl": super().txn_heart_beat(request)["lock_ttl"] + 1}
 
 
 class NoOnePhase(ModelStore):
@@ -226,7 +226,7 @@ def test_an_answer_about_the_key_of_another_program_is_a_change_although_it_vari
     numbers = itertools.count(1)
 
     class Straying(ModelStore):
-        def mvcc_by_start_ts(self, _request):
+        def mvcc_get_by_start_ts(self, _request):
             return {"key": "?7171", "info": {"writes": [{"short_value": str(next(numbers))}]}}
 
     draw(f"{PLAIN}; 0 records by-start 1")
@@ -240,8 +240,8 @@ def test_a_build_that_disagrees_with_itself_makes_programs_unstable(draw, is_tes
     extra_ms = itertools.count(1)
 
     class Erratic(ModelStore):
-        def heart_beat(self, request):
-            return {"lock_ttl": super().heart_beat(request)["lock_ttl"] + next(extra_ms)}
+        def txn_heart_beat(self, request):
+            return {"lock_ttl": super().txn_heart_beat(request)["lock_ttl"] + next(extra_ms)}
 
     draw(HEARTBEAT, *[PLAIN] * stable)
     result = Searcher(*((Erratic, ModelStore) if is_tested else (ModelStore, Erratic))).explore()
@@ -342,8 +342,8 @@ def test_a_difference_that_fails_a_late_repetition_is_no_change_also_without_shr
     extra_ms = iter([1] * 6)
 
     class Settling(ModelStore):
-        def heart_beat(self, request):
-            return {"lock_ttl": super().heart_beat(request)["lock_ttl"] + next(extra_ms, 0)}
+        def txn_heart_beat(self, request):
+            return {"lock_ttl": super().txn_heart_beat(request)["lock_ttl"] + next(extra_ms, 0)}
 
     draw(HEARTBEAT)
     result = without_time(Settling, ModelStore).explore()
