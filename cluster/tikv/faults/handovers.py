@@ -67,9 +67,8 @@ class Handovers:
         if is_new := next_leader.id not in region.stores:
             replicas = region.on(stores.values())
             leaving = next((replica for replica in replicas if next_leader.can_take(replica, replicas)), replicas[0]).id
-            await self._api.transfer_region(
-                region.id, next_leader.id, [store_id for store_id in region.stores if store_id != leaving]
-            )
+            followers = {store_id: "follower" for store_id in region.stores if store_id != leaving}
+            await self._api.place_region(region.id, {next_leader.id: "leader", **followers})
         else:
             await self._api.transfer_leader(region.id, next_leader.id)
 

@@ -396,10 +396,6 @@ class PdApi:
         order = {"name": "transfer-peer", "region_id": region, "from_store_id": source, "to_store_id": target}
         await self._operator(order)
 
-    async def transfer_region(self, region: int, leader: int, followers: Sequence[int]) -> None:
-        """Give a region replicas on exactly these stores."""
-        await self.place_region(region, {leader: "leader", **dict.fromkeys(followers, "follower")})
-
     async def place_region(self, region: int, roles: Mapping[int, str]) -> None:
         """Give a region replicas on these stores, each a ``leader``, ``follower``, ``voter`` or ``learner``."""
         stores = {"to_store_ids": list(roles), "peer_roles": list(roles.values())}

@@ -1,9 +1,9 @@
 """What the readers of TiUP's and TiDB Operator's files have found."""
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from quorumquake.harness.config.deployment import Server
+from quorumquake.harness.config.deployment import Deployment
 
 
 class Described(NamedTuple):
@@ -11,22 +11,12 @@ class Described(NamedTuple):
 
     Attributes:
         sort: the sort of the file, for users.
-        tikv, pd, stores, members, open_labels, store_memory: as in ``Deployment``.
-        version, pd_version: the tags of TiKV and PD; empty if the file names none.
-        left_out: the names of the other components, and of the limits that the servers do not get.
-        has_tls: whether the servers use TLS.
-        notes: further sentences for the user.
+        deployment: it lacks the name of the file, and has only the reader's own notes.
+        pd_version: the tag of PD; empty if the file names none.
+        left_out: the names of the other components, of the limits that the servers do not get, and of TLS.
     """
 
     sort: str
-    tikv: dict[str, Any]
-    pd: dict[str, Any]
-    stores: list[Server]
-    members: list[Server]
-    version: str
+    deployment: Deployment
     pd_version: str
     left_out: Sequence[str]
-    has_tls: bool
-    open_labels: list[str] | None = None
-    notes: Sequence[str] = ()
-    store_memory: int = 0

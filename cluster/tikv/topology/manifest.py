@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.settings.values import value_at
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
-from quorumquake.harness.config.deployment import Server
+from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import UsageError
@@ -76,22 +76,19 @@ def read_manifest(documents: list[dict[Any, Any]]) -> Described:
     ]
     left_out = [name for key, name in _COMPONENTS.items() if spec.get(key) and value_at(spec[key], "replicas") != 0]
     left_out += [f"spec.{key}" for key in _LIMITS if value_at(spec, key)]
-    return Described(
-        f"{_KIND} manifest",
-        _settings(tikv, "spec.tikv.config"),
-        _settings(pd, "spec.pd.config"),
+    left_out += ["TLS"] if value_at(spec, "tlsCluster.enabled") is True else []
+    deployment = Deployment(
+        "",
         stores,
         members,
         version,
-        pd_version,
-        left_out=left_out,
-        has_tls=value_at(spec, "tlsCluster.enabled") is True,
-        open_labels=[
-            of_type(each, str, "each of storeLabels") for each in part(tikv, "storeLabels", list, "spec.tikv")
-        ],
+        tikv=_settings(tikv, "spec.tikv.config"),
+        pd=_settings(pd, "spec.pd.config"),
+        open_labels=[of_type(key, str, "each of storeLabels") for key in part(tikv, "storeLabels", list, "spec.tikv")],
         notes=notes,
         store_memory=_bytes(value_at(tikv, "limits.memory") or 0, "spec.tikv.limits.memory"),
     )
+    return Described(f"{_KIND} manifest", deployment, pd_version, left_out)
 
 
 def _bytes(quantity: object, where: str) -> int:

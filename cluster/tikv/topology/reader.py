@@ -34,10 +34,10 @@ def read_topology(file: str) -> Deployment:
     """
     decoded = decode(read_bytes(Path(file), YAML_SIZE))
     try:
-        found = _typed(_described(decoded.text))
-        if decoded.assumption:
-            found = found._replace(notes=[*found.notes, f"assumed {decoded.assumption}"])
-        return _deployment(file, found)
+        described = _described(decoded.text)
+        found = _typed(described.deployment)
+        assumed = [f"assumed {decoded.assumption}"] if decoded.assumption else []
+        return _for_docker(replace(found, file=file, notes=[*found.notes, *assumed]), described)
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
 
@@ -56,7 +56,7 @@ def _described(text: str) -> Described:
     return read_tiup(topology)
 
 
-def _typed(found: Described) -> Described:
+def _typed(found: Deployment) -> Deployment:
     """Remove the quotes of numbers and booleans, and note that. Raise a UsageError for a value of another type."""
     quoted: list[str] = []
 
@@ -66,24 +66,27 @@ def _typed(found: Described) -> Described:
         quoted.extend(keys)
         return settings
 
-    found = found._replace(
+    found = replace(
+        found,
         tikv=typed("tikv", found.tikv),
         pd=typed("pd", found.pd),
         stores=[replace(each, settings=typed("tikv", each.settings)) for each in found.stores],
         members=[replace(each, settings=typed("pd", each.settings)) for each in found.members],
     )
     note = f"the servers get the values of {listed(list(dict.fromkeys(quoted)))} without their quotes" if quoted else ""
-    return found._replace(notes=[*found.notes, note]) if note else found
+    return replace(found, notes=[*found.notes, note]) if note else found
 
 
-def _deployment(file: str, found: Described) -> Deployment:
+def _for_docker(found: Deployment, described: Described) -> Deployment:
+    """Fit a deployment's settings to Docker, and note all that differs from its file."""
+    file, pd_version = found.file, described.pd_version
     servers = f"{count(len(found.members), 'member')} of PD and {count(len(found.stores), 'store')}"
-    notes = [f"{file} is a {found.sort} with {servers}"]
-    if left_out := [*dict.fromkeys(found.left_out), *(["TLS"] if found.has_tls else [])]:
+    notes = [f"{file} is a {described.sort} with {servers}"]
+    if left_out := list(dict.fromkeys(described.left_out)):
         notes.append(f"left out of {file}: {listed(left_out)}")
     notes += [f"{file}: {note}" for note in found.notes]
-    if found.pd_version not in ("", found.version):
-        notes.append(f"{file}: PD gets the version of TiKV instead of {found.pd_version}, because a run has one tag")
+    if pd_version not in ("", found.version):
+        notes.append(f"{file}: PD gets the version of TiKV instead of {pd_version}, because a run has one tag")
     auto_sync: dict[str, Any] | None = None
     if has_mode(None, found.pd):
         auto_sync = settings_in(None, found.pd)
@@ -93,9 +96,7 @@ def _deployment(file: str, found: Described) -> Deployment:
     for name, fitted in (("TiKV", of_tikv), ("PD", of_pd)):
         reasons = fitted.by_reason().items()
         notes += [f"changed for {name} in {file}, because {why}: {', '.join(each)}" for why, each in reasons]
-    return Deployment(
-        file, stores, members, found.version, tikv, pd, found.open_labels, notes, auto_sync, found.store_memory
-    )
+    return replace(found, stores=stores, members=members, tikv=tikv, pd=pd, notes=notes, auto_sync=auto_sync)
 
 
 def _fitted(role: str, common: dict[str, Any], servers: list[Server]) -> tuple[dict[str, Any], list[Server], Fitted]:

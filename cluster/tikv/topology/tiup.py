@@ -9,7 +9,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.settings.values import each_setting, laid_over
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
-from quorumquake.harness.config.deployment import Server
+from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import count, printable
@@ -82,12 +82,12 @@ def read_tiup(document: dict[Any, Any]) -> Described:
     tags = [_tag(part(versions, role, str, "component_versions") or version) for role in _INSTANCE_KEYS]
     left_out = [name for section, name in _COMPONENTS.items() if document.get(section)]
     left_out += [count(offline, "offline store")] if offline else []
-    has_tls = _is_on(part(document, "global", dict).get("enable_tls"))
     of_stores, of_members = (_limits(document, role) for role in _INSTANCE_KEYS)
     left_out += [printable(name) for limits in (*of_stores, *of_members) for name in limits]
+    left_out += ["TLS"] if _is_on(part(document, "global", dict).get("enable_tls")) else []
     sizes = [parse_size(limits.get("resource_control.memory_limit")) for limits in of_stores]
-    found = Described("TiUP topology", tikv, pd, stores, members, tags[0], tags[1], left_out, has_tls)
-    return found._replace(store_memory=min(filter(None, sizes), default=0))
+    deployment = Deployment("", stores, members, tags[0], tikv, pd, store_memory=min(filter(None, sizes), default=0))
+    return Described("TiUP topology", deployment, tags[1], left_out)
 
 
 def _limits(document: dict[Any, Any], role: str) -> list[dict[str, Any]]:
