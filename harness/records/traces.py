@@ -4,8 +4,8 @@ All requests of an operation belong to one trace. Its id is derived from the *tr
 ``spec.json``, and from the index of the invocation. So the history need not store it.
 """
 
-import hashlib
 from typing import Final
+lazy import hashlib
 
 TRACEPARENT: Final = "traceparent"
 TRACE_SEED: Final = "trace_seed"  # the key in spec.json; a run without it has sent no ids
