@@ -1,9 +1,9 @@
 // The last minutes on one axis: faults, events, the clients' figures, the regions, and one measure of the servers.
 
 import { Painter } from "../../timeline/scripts/paint.js";
-import { chooseServers, drawLevels, MEASURES, rangeOf } from "../../timeline/scripts/series.js";
-import { clamp, duration, part } from "../../timeline/scripts/text.js";
-import { clock, field, lapse, OLD_MEASURE_S } from "./dom.js";
+import { chooseServers, drawLevels, MEASURES } from "../../timeline/scripts/series.js";
+import { clamp, duration, field, part } from "../../timeline/scripts/text.js";
+import { clock, lapse, OLD_MEASURE_S } from "./dom.js";
 
 const WINDOWS_S = [60, 120, 180, 240, 300]; // the axis grows in steps, so that the picture stands still
 const AHEAD = 0.15; // of the window: room for the words of the newest faults and marks
@@ -217,11 +217,9 @@ export class LiveChart {
     const { now } = this.snapshot;
     const measure = measureOf(series[0]);
     const servers = series.map(({ node, points }) => /** @type {[string, Level[]]} */ ([node, levelsOf(points, now)]));
-    const shown = chooseServers(servers, { node: "" }, MOST_SERVERS);
-    const top = Math.max(measure.least, ...shown.map(([, levels]) => rangeOf(levels)[1]));
-    const choice = shown.length < servers.length ? `; the ${shown.length} of ${servers.length} that changed most` : "";
+    const { shown, top, remark } = chooseServers(measure, servers, MOST_SERVERS);
     const lane = height / shown.length;
-    let y = this.#row(measure.title, height, ["muted", `0 to ${measure.say(top)}${choice}`]);
+    let y = this.#row(measure.title, height, ["muted", remark]);
     for (const [node, levels] of shown) {
       this.#label(node || "machine", y + lane / 2);
       drawLevels(this.#paint, { node, measure, top, levels, y, height: lane - 1 }, this);

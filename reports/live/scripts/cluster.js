@@ -1,7 +1,7 @@
 // The cluster as a picture: its zones, servers and clients, and each fault on its server or link.
 
-import { byName, clamp, count, element, part } from "../../timeline/scripts/text.js";
-import { fill, having, inForce, lapse, OLD_MEASURE_S } from "./dom.js";
+import { byName, clamp, count, element, having, part } from "../../timeline/scripts/text.js";
+import { fill, inForce, lapse, OLD_MEASURE_S } from "./dom.js";
 
 const ROOMY = 12; // servers; more get small tiles, and so do fewer if the picture would hide one
 const MOST_LINES = 8; // of one fault; with more, only the tiles show its ends
@@ -16,25 +16,23 @@ export const ROLES = { pd: { target: "pds", title: "All PD" }, kv: { target: "st
  */
 export function showCluster(snapshot, takesOrders, chosen) {
   const faults = inForce(snapshot);
+  const ends = new Set(faults.flatMap(({ links }) => links.flat()));
   const nodes = snapshot.nodes.toSorted((a, b) => +(b.role === "pd") - +(a.role === "pd") || byName(a.name, b.name));
   const mostLeaders = Math.max(1, ...nodes.map((node) => node.leaders ?? 0));
 
-  /** @param {string} name @param {string} className @param {...(Node | string)} children */
+  /** @param {string} name @param {string} className @param {...Child} children */
   function target(name, className, ...children) {
     const made = element(takesOrders ? "button" : "div", className, ...children);
     made.classList.toggle("chosen", name === chosen);
     return having(made, { "data-key": name, "data-do": "target" });
   }
 
-  /** @param {string} name @param {string} className @param {...HTMLElement} lines */
+  /** @param {string} name @param {string} className @param {...Child} lines */
   function tile(name, className, ...lines) {
     const own = faults.filter((fault) => fault.nodes.includes(name));
     const made = target(name, `tile ${className}`, ...lines);
     made.classList.toggle("hit", own.length > 0);
-    made.classList.toggle(
-      "end",
-      faults.some(({ links }) => links.some((link) => link.includes(name))),
-    );
+    made.classList.toggle("end", ends.has(name));
     if (own.length) made.append(element("span", "tags", ...own.map(({ kind }) => element("span", "tag", kind))));
     return made;
   }
@@ -43,10 +41,11 @@ export function showCluster(snapshot, takesOrders, chosen) {
   function server(node) {
     const leads = node.role === "pd" ? (node.pd_view === "leader" ? "leader" : "") : (node.leaders ?? "");
     const words = typeof leads === "number" ? count(leads, "leader") : leads;
-    const lines = [element("span", "name", element("b", "", node.name), " ", element("span", "sub", words))];
-    if (typeof leads === "number")
-      lines.push(having(element("span", "share"), { style: `--share: ${leads / mostLeaders}` }));
-    lines.push(element("span", "states", ...statesOf(node, snapshot.now)));
+    const lines = [
+      element("span", "name", element("b", "", node.name), " ", element("span", "sub", words)),
+      typeof leads === "number" && having(element("span", "share"), { style: `--share: ${leads / mostLeaders}` }),
+      element("span", "states", ...statesOf(node, snapshot.now)),
+    ];
     const isDown = node.ours !== "running" && node.ours !== "";
     return tile(node.name, `${node.role === "pd" ? "pd" : ""} ${isDown ? "down" : ""}`, ...lines);
   }

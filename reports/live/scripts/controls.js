@@ -1,8 +1,8 @@
 // The buttons and dialogs of a lab: they give its orders, and show each answer.
 
-import { element, part } from "../../timeline/scripts/text.js";
+import { element, field, part } from "../../timeline/scripts/text.js";
 import { give } from "./api.js";
-import { field, fill } from "./dom.js";
+import { fill } from "./dom.js";
 import { FaultForm } from "./fault_form.js";
 
 const MOST_ANSWERS = 3;

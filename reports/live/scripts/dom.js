@@ -1,6 +1,6 @@
 // Updates the page in place, so that focus, selection and a click under way survive each poll.
 
-import { element, part } from "../../timeline/scripts/text.js";
+import { element, part, present } from "../../timeline/scripts/text.js";
 
 export const OLD_S = 3; // a snapshot of this age is stale
 export const OLD_MEASURE_S = 10; // the watcher asks the servers only every few seconds
@@ -13,7 +13,7 @@ const keyOf = (node) => (node instanceof Element ? node.getAttribute("data-key")
  * The children must have no listeners of their own.
  * @param {Element} parent @param {(Node | string)[]} children
  */
-export function patch(parent, children) {
+function patch(parent, children) {
   const wanted = children.map((child) => (typeof child === "string" ? new Text(child) : child));
   const keys = new Set(wanted.map(keyOf));
   for (const old of [...parent.children]) if (keyOf(old) && !keys.has(keyOf(old))) old.remove();
@@ -30,20 +30,9 @@ export function patch(parent, children) {
   while (parent.childNodes.length > wanted.length) parent.lastChild?.remove();
 }
 
-/** Patch a part of the page. @param {string} name @param {...(Node | string)} children */
+/** Patch a part of the page. @param {string} name @param {...Child} children */
 export function fill(name, ...children) {
-  patch(part(name), children);
-}
-
-/** Set attributes. @template {Element} E @param {E} target @param {Record<string, string | number>} attributes */
-export function having(target, attributes) {
-  for (const [name, value] of Object.entries(attributes)) target.setAttribute(name, String(value));
-  return target;
-}
-
-/** Return an input or a select of the page. @param {string} name */
-export function field(name) {
-  return /** @type {HTMLInputElement} */ (part(name));
+  patch(part(name), present(children));
 }
 
 /** Return a term and its value, for a list of them. @param {string} name @param {string | Node} value */

@@ -1,8 +1,8 @@
 // The form of a fault. The lab's menu says which kinds exist, and which keys each one takes.
 
-import { byName, element, part } from "../../timeline/scripts/text.js";
+import { byName, element, field, having, part } from "../../timeline/scripts/text.js";
 import { ROLES } from "./cluster.js";
-import { field, fill, having, lapse } from "./dom.js";
+import { fill, lapse } from "./dom.js";
 
 const COMMON = ["kill", "pause", "stop", "partition", "delay", "network", "disk-stall", "cpu-starve"];
 const CHOSEN_BY_STATE = [

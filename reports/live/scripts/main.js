@@ -1,10 +1,10 @@
 // Polls the command, and shows each view. The page keeps only the latest one, so nothing grows with time.
 
-import { element, part } from "../../timeline/scripts/text.js";
+import { element, field, having, part } from "../../timeline/scripts/text.js";
 import { load, WrongToken } from "./api.js";
 import { showCluster } from "./cluster.js";
 import { Controls } from "./controls.js";
-import { field, fill, having, lapse, OLD_S } from "./dom.js";
+import { fill, lapse, OLD_S } from "./dom.js";
 import {
   banner,
   showClock,
@@ -81,7 +81,7 @@ function showConnection(isOver) {
   const title = state[0].toUpperCase() + state.slice(1);
   // The age stands outside the alert, which a screen reader would otherwise repeat every second.
   fill("state", advice && latest ? `${title}: ${lapse(age)} old` : title);
-  fill("trouble", ...(advice ? [banner("unknown", title, element("p", "", advice))] : []));
+  fill("trouble", advice !== "" && banner("unknown", title, element("p", "", advice)));
   part("state").className = `state ${advice ? "unknown" : state}`;
   part("board").classList.toggle("stale", advice !== "");
   part("board").classList.toggle("over", isOver && !advice);

@@ -1,7 +1,7 @@
 // The parts of the page that are text: phase, verdict, findings, costs, facts, events and earlier runs.
 
-import { element, part } from "../../timeline/scripts/text.js";
-import { clock, fill, having, lapse, pair } from "./dom.js";
+import { element, having, linkTo, pairList, part } from "../../timeline/scripts/text.js";
+import { clock, fill, lapse, pair } from "./dom.js";
 
 const MOST_FINDINGS = 2;
 const MOST_EVENTS = 30;
@@ -14,6 +14,11 @@ export function banner(tone, title, ...children) {
   return element("section", `banner ${tone}`, element("h2", "", title), ...children);
 }
 
+/** Return a row of a table. @param {...(Child | Child[])} cells the content of each cell */
+function tableRow(...cells) {
+  return element("tr", "", ...cells.map((cell) => element("td", "", ...[cell].flat())));
+}
+
 /** Return the verdict in a word, because the headline of an anomaly lacks it. @param {Live.EndedRun} run */
 function verdictOf({ verdict }) {
   return element("span", `state ${verdict}`, VERDICTS[verdict]);
@@ -21,7 +26,7 @@ function verdictOf({ verdict }) {
 
 /** @param {string} address @param {string} text */
 function reportLink(address, text) {
-  return having(element("a", "", text), { href: address, target: "_blank", rel: "noreferrer" });
+  return having(linkTo(address, text), { target: "_blank" });
 }
 
 /** Show what the command does while no run is in progress, or its verdict. @param {Live.View} view @param {boolean} isServed */
@@ -29,17 +34,14 @@ export function showPhase({ phase, step, result, running, exit_code }, isServed)
   if (!result) {
     const isRunning = phase === "running" && running.length > 0;
     const tone = phase === "ended" ? (TONES[exit_code ?? -1] ?? "unknown") : "busy";
-    return fill("phase", ...(isRunning ? [] : [banner(tone, PHASES[phase], element("p", "", step))]));
+    return fill("phase", !isRunning && banner(tone, PHASES[phase], element("p", "", step)));
   }
   const path = element("code", "", `${result.folder}/report.html`);
-  const report = element("dd", "", ...(isServed ? [reportLink(result.report, "Open the report"), " "] : []), path);
-  const scenario = element("dd", "", element("code", "", result.scenario));
-  const files = element(
-    "dl",
-    "pairs",
-    ...(result.report ? [element("dt", "", "Report"), report] : []),
-    ...(result.scenario ? [element("dt", "", "Scenario"), scenario] : []),
-  );
+  const links = isServed ? [reportLink(result.report, "Open the report"), " "] : [];
+  const files = pairList("pairs", [
+    ["Report", result.report && element("span", "", ...links, path)],
+    ["Scenario", result.scenario && element("code", "", result.scenario)],
+  ]);
   const verdict = banner(`result ${result.verdict}`, result.headline, element("p", "", step), files);
   verdict.prepend(verdictOf(result));
   fill("phase", verdict);
@@ -54,7 +56,7 @@ export function showFindings(snapshot) {
   if (lines.length && why_check_ended)
     lines.unshift(element("p", "", "The live check has ended. The final check may find more."));
   const title = findings.length > 1 ? `${findings.length + more_findings} anomalies seen` : "Anomaly seen";
-  fill("findings", ...(lines.length ? [banner("invalid", title, element("div", "", ...lines))] : []));
+  fill("findings", lines.length > 0 && banner("invalid", title, element("div", "", ...lines)));
 }
 
 let shownCosts = ""; // this table grows with the lab, but seldom changes
@@ -76,10 +78,10 @@ export function showCosts(costs, isLab) {
       );
       const why = having(element("td", "why", why_unknown), { colspan: names.length + 1 });
       const row = element("tr", "", element("td", "", title, " ", when), ...cells);
-      return element("tbody", is_final ? "" : "open", row, ...(why_unknown ? [element("tr", "", why)] : []));
+      return element("tbody", is_final ? "" : "open", row, why_unknown !== "" && element("tr", "", why));
     });
   const head = element("tr", "", ...["Fault", ...names].map((name) => element("th", "", name)));
-  fill("cost-table", ...(names.length ? [element("thead", "", head)] : []), ...bodies);
+  fill("cost-table", names.length > 0 && element("thead", "", head), ...bodies);
   const open = "Figures in italics may still change.";
   fill("cost-hint", costs.length ? (costs.every(({ is_final }) => is_final) ? "" : open) : "No fault yet.");
 }
@@ -94,10 +96,10 @@ export function showFacts({ checked_until, why_check_ended, totals, pd, too_litt
   const addresses = pd.flatMap((address, place) => (place ? [",", element("wbr", ""), address] : [address]));
   fill(
     "facts",
-    ...(result ? [] : [pair("History checked", checked)]),
+    !result && pair("History checked", checked),
     pair("So far", `${ok} succeeded, ${failed} failed, ${info} in doubt`),
-    ...(pd.length && !result ? [pair("PD", element("span", "", ...addresses), "addresses")] : []),
-    ...(too_little && takes_orders ? [pair("Too little for a verdict", too_little, "too-little")] : []),
+    pd.length > 0 && !result && pair("PD", element("span", "", ...addresses), "addresses"),
+    too_little !== "" && takes_orders && pair("Too little for a verdict", too_little, "too-little"),
   );
   fill("too-little", too_little && `If you end the lab now, it gets no verdict: ${too_little}`);
 }
@@ -130,9 +132,7 @@ export function showEvents({ marks, faults, findings }) {
   const rows = events
     .sort((a, b) => b.time - a.time)
     .slice(0, MOST_EVENTS)
-    .map(({ time, kind, text }) =>
-      element("tr", "", ...[clock(time), kind, text].map((cell) => element("td", "", cell))),
-    );
+    .map(({ time, kind, text }) => tableRow(clock(time), kind, text));
   part("events").hidden = !rows.length;
   fill("event-rows", ...rows);
 }
@@ -141,13 +141,9 @@ export function showEvents({ marks, faults, findings }) {
 export function showEarlier(runs, isServed) {
   const rows = runs.map((run) => {
     const { name, folder, headline, report } = run;
-    const title = element("td", "", report && isServed ? reportLink(report, name) : name);
-    const cells = [
-      title,
-      element("td", "", verdictOf(run), " ", headline),
-      element("td", "", element("code", "sub", folder)),
-    ];
-    return having(element("tr", "", ...cells), { "data-key": folder });
+    const title = report && isServed ? reportLink(report, name) : name;
+    const row = tableRow(title, [verdictOf(run), " ", headline], element("code", "sub", folder));
+    return having(row, { "data-key": folder });
   });
   part("earlier").hidden = !rows.length;
   fill("earlier-rows", ...rows);

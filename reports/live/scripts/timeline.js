@@ -1,8 +1,8 @@
 // The chart with what surrounds it: the figures of the last second, the choice of a measure, and the tip.
 
-import { clamp, duration, part } from "../../timeline/scripts/text.js";
+import { clamp, duration, field, part } from "../../timeline/scripts/text.js";
 import { LiveChart, measureOf } from "./chart.js";
-import { clock, field, fill, OLD_MEASURE_S, pair } from "./dom.js";
+import { clock, fill, OLD_MEASURE_S, pair } from "./dom.js";
 
 const TIP_ITEMS = 8; // of each sort
 
@@ -37,21 +37,14 @@ function showFigures({ load, now, regions, more_regions }) {
     (counts) => counts[last]?.toLocaleString("en") ?? "–",
   );
   const stuck = regions.filter(({ writes }) => writes.lastIndexOf("-") > writes.lastIndexOf("+")).length;
+  const share = `${stuck}${more_regions && stuck === regions.length ? "+" : ""} of ${regions.length + more_regions}`;
   fill(
     "figures",
     pair("succeeded/s", ok),
     pair("failed/s", failed, load.failed[last] ? "x-fail" : ""),
     pair("in doubt/s", info, load.info[last] ? "x-info" : ""),
     pair("p99 of successes", latency(load.p99_ms[last])),
-    ...(regions.length
-      ? [
-          pair(
-            "regions take no writes",
-            `${stuck}${more_regions && stuck === regions.length ? "+" : ""} of ${regions.length + more_regions}`,
-            stuck ? "x-stuck" : "",
-          ),
-        ]
-      : []),
+    regions.length > 0 && pair("regions take no writes", share, stuck ? "x-stuck" : ""),
   );
 }
 

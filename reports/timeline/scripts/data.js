@@ -33,17 +33,16 @@ function readOperations([{ labels, titles, errors, traces, hits, shapes, shapeOf
     cursor.integer += BigInt(value);
     return [name, String(cursor.integer)];
   }
-  const fields = shapeOf.map((shape) => shapes[shape].map(nextField));
-  return labels.map((label, at) => [
+  return labels.map((label, at) => ({
     label,
-    titles[at],
-    errors[at],
-    traces[at],
-    keyCounts[at],
-    keys[at],
-    fields[at],
-    hits[at],
-  ]);
+    title: titles[at],
+    error: errors[at],
+    trace: traces[at],
+    keyCount: keyCounts[at],
+    keys: keys[at],
+    fields: shapes[shapeOf[at]].map(nextField),
+    hits: hits[at],
+  }));
 }
 
 /** @param {PackedLife} packed @returns {Life} */

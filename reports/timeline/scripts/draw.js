@@ -8,6 +8,7 @@ import { drawStrips } from "./series.js";
 import { clamp, duration, OUTCOMES, part, SECOND } from "./text.js";
 
 /** @import { Data } from "./data.js" */
+/** @import { Layout } from "./layout.js" */
 
 const LABELLED_BANDS = 300; // in one view; with more, faults of an instant get no names
 const TITLE_WIDTH = 44; // of the narrowest bar that gets a title
@@ -227,7 +228,7 @@ export class Chart {
     const x = Math.max(bar.x, this.layout.left) + 4;
     const room = Math.min(bar.x + bar.width, this.layout.width) - x - 2;
     if (room < TITLE_WIDTH - 6) return false;
-    const [label, title] = this.#details(op) ?? ["", ""];
+    const { label = "", title = "" } = this.#details(op) ?? {};
     paint.use(colour).write(`${label} ${title}`, x, bar.y + bar.height / 2, { room, size: 10.5 });
     return true;
   }
@@ -269,7 +270,7 @@ export class Chart {
       const named = this.#drawTitle(paint, op, unsure ? "ink" : "card");
       if (!named && proof?.ops.slice(0, 8).includes(op)) {
         const x = bar.x + bar.width > width - 50 ? bar.x - 24 : Math.max(bar.x + bar.width, left) + 26;
-        tags.push([this.#details(op)?.[0] ?? "", x, bar.y + bar.height / 2, "bad"]);
+        tags.push([this.#details(op)?.label ?? "", x, bar.y + bar.height / 2, "bad"]);
       }
     }
     for (const [source, target, label] of proof?.edges ?? []) {

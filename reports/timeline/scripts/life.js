@@ -1,9 +1,10 @@
 // The life of the chosen key as a table: its versions, who wrote and who read each.
 
 import { chip } from "./panel.js";
-import { button, count, element } from "./text.js";
+import { button, count, element, having } from "./text.js";
 
 /** @import { Data } from "./data.js" */
+/** @import { Timeline } from "./main.js" */
 
 const [TIED, UNKNOWN, NO_VERSION] = [1, 2, 3]; // `RowCertainty` in lives.py
 const FIRST_ROWS = 14;
@@ -11,8 +12,8 @@ const MORE_ROWS = 100;
 const FIRST_READERS = 10;
 const MORE_READERS = 200;
 
-/** @param {Data} data @param {View} view @param {Actions} actions */
-export async function describeLife(data, view, actions) {
+/** @param {Data} data @param {View} view @param {Timeline} timeline */
+export async function describeLife(data, view, timeline) {
   const key = data.index.keys.indexOf(view.key);
   if (key < 0) return [];
   const { order, versions } = await data.life(key);
@@ -26,7 +27,7 @@ export async function describeLife(data, view, actions) {
     last = Math.min(last + after, versions.length);
     const shown = versions.slice(first, last);
     const rows = await Promise.all(
-      shown.map((version, at) => describeVersion(data, view, actions, version, shown[at - 1])),
+      shown.map((version, at) => describeVersion(data, view, timeline, version, shown[at - 1])),
     );
     body.replaceChildren(...rows.flat());
     earlier.textContent = `${count(first, "row")} above`;
@@ -63,35 +64,31 @@ function findStart(data, view, versions) {
 
 /**
  * Return the row of a version, after a heading if it is the first one outside the order.
- * @param {Data} data @param {View} view @param {Actions} actions
+ * @param {Data} data @param {View} view @param {Timeline} timeline
  * @param {Life["versions"][number]} version
  * @param {Life["versions"][number] | undefined} above
  */
-async function describeVersion(data, view, actions, { text, writer, place, readers }, above) {
-  const wide = (/** @type {HTMLElement} */ cell) => {
-    cell.setAttribute("colspan", "3");
-    return element("tr", "", cell);
-  };
-  const readBy = await listOperations(data, view, actions, readers);
+async function describeVersion(data, view, timeline, { text, writer, place, readers }, above) {
+  const wide = (/** @type {HTMLElement} */ cell) => element("tr", "", having(cell, { colspan: 3 }));
+  const readBy = await listOperations(data, view, timeline, readers);
   if (place === NO_VERSION) return [wide(element("th", "", "Failed, or without a known result")), wide(readBy)];
   const tie = place === TIED ? [" ", element("small", "", "tie")] : [];
-  const writtenBy = element("td", "", writer < 0 ? "" : await chip(data, view, actions, writer));
+  const writtenBy = element("td", "", writer < 0 ? "" : await chip(data, view, timeline, writer));
   const row = element("tr", place === TIED ? "x-tied" : "", element("td", "", text, ...tie), writtenBy, readBy);
   const opens = place === UNKNOWN && above?.place !== UNKNOWN;
   return opens ? [wide(element("th", "", "Without a known place in this order")), row] : [row];
 }
 
-/** Return a cell with the first operations and those that matter, and a button for more. @param {Data} data @param {View} view @param {Actions} actions @param {number[]} ops */
-async function listOperations(data, view, actions, ops) {
+/** Return a cell with the first operations and those that matter, and a button for more. @param {Data} data @param {View} view @param {Timeline} timeline @param {number[]} ops */
+async function listOperations(data, view, timeline, ops) {
   const cell = element("td", "");
   /** @param {number} limit */
   async function fill(limit) {
     const shown = ops.filter((op, at) => at < limit || op === view.op || data.proved.has(op));
-    cell.replaceChildren(...(await Promise.all(shown.map((op) => chip(data, view, actions, op)))));
+    cell.replaceChildren(...(await Promise.all(shown.map((op) => chip(data, view, timeline, op)))));
     if (shown.length === ops.length) return;
-    const more = button(`${(ops.length - shown.length).toLocaleString("en")} more`, () => fill(limit + MORE_READERS));
-    more.className = "x-chip";
-    cell.append(more);
+    const more = `${(ops.length - shown.length).toLocaleString("en")} more`;
+    cell.append(button(more, () => fill(limit + MORE_READERS), { class: "x-chip" }));
   }
   await fill(FIRST_READERS);
   return cell;

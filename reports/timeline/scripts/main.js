@@ -12,11 +12,12 @@ import {
 } from "./address.js";
 import { loadData } from "./data.js";
 import { Chart } from "./draw.js";
-import { arrange } from "./layout.js";
+import { setUpGestures } from "./gestures.js";
+import { Layout } from "./layout.js";
 import { describeLife } from "./life.js";
 import { describeLogs, describeOperation, describeStart } from "./panel.js";
 import { clamp, count, part } from "./text.js";
-import { setUpGestures, setUpTools, showFilters } from "./tools.js";
+import { setUpTools, showFilters } from "./tools.js";
 
 /** @import { Data } from "./data.js" */
 
@@ -105,6 +106,10 @@ export class Timeline {
     return limitSpan(this.data, [time - half, time + half]);
   }
 
+  showAll() {
+    this.change({ from: 0, to: this.data.index.end });
+  }
+
   /** @param {string} key */
   async showLife(key) {
     await this.change({ key });
@@ -123,7 +128,7 @@ export class Timeline {
     return (x - left) / (width - left);
   }
 
-  /** @param {number} factor @param {number} [x] */
+  /** Zoom around `x`, or else around the open operation or the middle. @param {number} factor @param {number} [x] */
   zoom(factor, x) {
     const { from, to, op } = this.view;
     const ofOp = op < 0 ? -1 : ((this.data.begin[op] + this.data.end[op]) / 2 - from) / (to - from);
@@ -165,7 +170,7 @@ export class Timeline {
     if (filtered) this.#passes = await data.filter(view);
     const width = part("chart").clientWidth;
     if (!width) return; // the page is being printed, or the section is folded
-    if (filtered || this.#layout?.width !== width) this.#layout = arrange(data, view, width);
+    if (filtered || this.#layout?.width !== width) this.#layout = new Layout(data, view, width);
     this.chart = new Chart(data, view, this.#layout, this.#passes);
     this.chart.draw();
     if (this.chart.wanted.length) {

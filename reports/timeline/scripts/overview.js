@@ -5,6 +5,7 @@ import { Painter } from "./paint.js";
 import { clamp, OUTCOMES, part } from "./text.js";
 
 /** @import { Data } from "./data.js" */
+/** @import { Layout } from "./layout.js" */
 
 const OVERVIEW_HEIGHT = 36;
 

@@ -3,48 +3,35 @@
 import { describeRaftHits } from "./hits.js";
 import { describeFault } from "./layout.js";
 import { valuesAt } from "./series.js";
-import { button, count, duration, element, OUTCOMES, SECOND } from "./text.js";
+import { button, count, duration, element, having, linkTo, OUTCOMES, pairList, SECOND } from "./text.js";
 
 /** @import { Data } from "./data.js" */
+/** @import { Timeline } from "./main.js" */
 
 const MEANINGS = ["ok", "fail: it had no effect", "info: its outcome is unknown"];
 const LOG_MARGIN = SECOND / 2;
 const LOG_LINES = 200;
 const CHIPS = 12; // operations of one proof
 
-/** Return a link to an operation. @param {Data} data @param {View} view @param {Actions} actions @param {number} op */
-export async function chip(data, view, actions, op) {
-  const [label, title] = await data.details(op);
+/** Return a link to an operation. @param {Data} data @param {View} view @param {Timeline} timeline @param {number} op */
+export async function chip(data, view, timeline, op) {
+  const { label, title } = await data.details(op);
   const outcome = OUTCOMES[data.index.outcome[op]];
   const classes = `x-chip x-${outcome}${data.proved.has(op) ? " x-proved" : ""}`;
   const link = element("a", classes, outcome === "ok" ? label : `${label} ${outcome}`);
-  link.setAttribute("href", `#op=${data.number[op]}`);
-  link.title = `${title}, ${data.period(data.begin[op], data.end[op])}`;
+  having(link, { href: `#op=${data.number[op]}`, title: `${title}, ${data.period(data.begin[op], data.end[op])}` });
   if (op === view.op) link.ariaCurrent = "true";
   link.addEventListener("click", (event) => {
     if (event.ctrlKey || event.metaKey) return;
     event.preventDefault(); // the address alone would drop the filters
-    actions.open(op);
+    timeline.open(op);
   });
   return link;
 }
 
-/** @param {Actions} actions @param {string} key */
-function keyButton(actions, key) {
-  const made = button(key, () => actions.showLife(key));
-  made.className = "x-chip";
-  made.title = "Show the life of this key";
-  return made;
-}
-
-/** @param {string} className @param {[Node | string, Node | string][]} pairs those without a value are left out */
-function pairList(className, pairs) {
-  const given = pairs.filter(([, value]) => value);
-  return element(
-    "dl",
-    className,
-    ...given.flatMap(([name, value]) => [element("dt", "", name), element("dd", "", value)]),
-  );
+/** @param {Timeline} timeline @param {string} key */
+function keyButton(timeline, key) {
+  return button(key, () => timeline.showLife(key), { class: "x-chip", title: "Show the life of this key" });
 }
 
 /** @param {string} heading @param {HTMLElement[]} content */
@@ -52,28 +39,26 @@ function group(heading, content) {
   return content.length ? [element("h4", "", heading), ...content] : [];
 }
 
-/** @param {Data} data @param {View} view @param {Actions} actions @param {Proof} proof */
-async function describeProof(data, view, actions, proof) {
-  const chips = await Promise.all(proof.ops.slice(0, CHIPS).map((op) => chip(data, view, actions, op)));
+/** @param {Data} data @param {View} view @param {Timeline} timeline @param {Proof} proof */
+async function describeProof(data, view, timeline, proof) {
+  const chips = await Promise.all(proof.ops.slice(0, CHIPS).map((op) => chip(data, view, timeline, op)));
   const more = proof.ops.length > CHIPS ? "…" : "";
   return element("p", "", proof.title, element("br", ""), ...chips, more);
 }
 
-/** Return the content of the panel while no operation is open. @param {Data} data @param {View} view @param {Actions} actions */
-export async function describeStart(data, view, actions) {
+/** Return the content of the panel while no operation is open. @param {Data} data @param {View} view @param {Timeline} timeline */
+export async function describeStart(data, view, timeline) {
   const { incidents, proofs, keys } = data.index;
   const stories = incidents.map((incident) => {
-    const show = button(incident.kind, () => actions.showIncident(incident));
-    show.className = "x-chip x-proved";
-    show.title = incident.sentence;
+    const look = { class: "x-chip x-proved", title: incident.sentence };
+    const show = button(incident.kind, () => timeline.showIncident(incident), look);
     const known = incident.keys.filter((key) => keys.includes(key));
-    const buttons = known.map((key) => keyButton(actions, key));
+    const buttons = known.map((key) => keyButton(timeline, key));
     const when = incident.span ? data.period(...incident.span) : "";
     return element("p", "", show, when, ...(known.length ? [element("br", ""), "keys ", ...buttons] : []));
   });
   const firsts = proofs.filter((proof, at) => proofs.findIndex((other) => other.title === proof.title) === at);
-  const shown = await Promise.all(firsts.slice(0, 4).map((proof) => describeProof(data, view, actions, proof)));
-  /** @type {[string, string][]} */
+  const shown = await Promise.all(firsts.slice(0, 4).map((proof) => describeProof(data, view, timeline, proof)));
   const help = matchMedia("(hover: none)").matches
     ? [
         ["open", "tap an operation"],
@@ -88,20 +73,21 @@ export async function describeStart(data, view, actions) {
   return [...group("Incidents", stories), ...group("Proofs", shown), ...group("How to explore", [pairList("", help)])];
 }
 
-/** Return the content of the panel for the open operation. @param {Data} data @param {View} view @param {Actions} actions */
-export async function describeOperation(data, view, actions) {
+/** Return the content of the panel for the open operation. @param {Data} data @param {View} view @param {Timeline} timeline */
+export async function describeOperation(data, view, timeline) {
   const { op } = view;
   const { index, begin, end } = data;
-  const [label, title, error, trace, keyCount, keys, fields, hits] = await data.details(op);
+  const { label, title, error, trace, keyCount, keys, fields, hits } = await data.details(op);
   const [requestFaults, raftFaults] = hits ?? [[], []];
   const completed = index.length[op] >= 0;
+  const labelled = (/** @type {string} */ title) => ({ title, "aria-label": title });
   const head = element(
     "div",
     "x-head",
     element("h3", "", label),
-    button("‹", () => actions.step(-1), "Previous operation (p)"),
-    button("›", () => actions.step(1), "Next operation (n)"),
-    button("×", () => actions.change({ op: -1 }), "Close (Esc)"),
+    button("‹", () => timeline.step(-1), labelled("Previous operation (p)")),
+    button("›", () => timeline.step(1), labelled("Next operation (n)")),
+    button("×", () => timeline.change({ op: -1 }), labelled("Close (Esc)")),
   );
   const timestamps = fields.filter(([name]) => name.endsWith("_ts") || name === "ts");
   const rest = fields.filter((field) => !timestamps.includes(field));
@@ -119,7 +105,7 @@ export async function describeOperation(data, view, actions) {
   ]);
   const proofs = index.proofs.filter((proof) => proof.ops.includes(op)).slice(0, 3);
   const incidents = index.incidents.filter((incident) => !proofs.length && incident.ops.includes(op));
-  const accesses = await Promise.all(keys.map((key) => describeAccess(data, actions, key, op)));
+  const accesses = await Promise.all(keys.map((key) => describeAccess(data, timeline, key, op)));
   const others =
     keyCount > keys.length ? [element("p", "sub", `and ${count(keyCount - keys.length, "other key")}`)] : [];
   const met = raftFaults.map(([at]) => index.faults[at]);
@@ -131,7 +117,7 @@ export async function describeOperation(data, view, actions) {
   return [
     head,
     paragraph(title),
-    ...group("In the proof of", await Promise.all(proofs.map((proof) => describeProof(data, view, actions, proof)))),
+    ...group("In the proof of", await Promise.all(proofs.map((proof) => describeProof(data, view, timeline, proof)))),
     ...group("Faults of its requests", requestFaults.map(paragraph)),
     ...group("Raft messages of its regions", describeRaftHits(data, raftFaults)),
     ...group("Operation", [facts]),
@@ -151,25 +137,21 @@ export async function describeOperation(data, view, actions) {
 
 /** @param {string[]} url @param {string} trace */
 function traceLink(url, trace) {
-  if (!/^https?:\/\//i.test(url[0] ?? "")) return trace;
-  const link = element("a", "", trace);
-  link.setAttribute("href", url.join(trace));
-  link.setAttribute("rel", "noreferrer");
-  return link;
+  return /^https?:\/\//i.test(url[0] ?? "") ? linkTo(url.join(trace), trace) : trace;
 }
 
 /**
  * Say what an operation did with a key.
- * @param {Data} data @param {Actions} actions @param {number} key @param {number} op
+ * @param {Data} data @param {Timeline} timeline @param {number} key @param {number} op
  * @returns {Promise<[Node, Node]>}
  */
-async function describeAccess(data, actions, key, op) {
+async function describeAccess(data, timeline, key, op) {
   const versions = (await data.life(key)).versions.filter((version) => version.text);
   const verb = data.index.outcome[op] === 0 ? "wrote" : "tried to write";
   const read = versions.filter((version) => version.readers.includes(op)).map((version) => `read ${version.text}`);
   const wrote = versions.filter((version) => version.writer === op).map((version) => `${verb} ${version.text}`);
   const lines = [...read, ...wrote].map((line) => element("div", "", line));
-  return [keyButton(actions, data.index.keys[key]), element("div", "", ...lines)];
+  return [keyButton(timeline, data.index.keys[key]), element("div", "", ...lines)];
 }
 
 /** Return the lines that the nodes logged around the start and the end of the open operation. @param {Data} data @param {View} view */
@@ -193,7 +175,7 @@ export async function describeLogs(data, view) {
   const scope = `Within ${duration(LOG_MARGIN)} of its start or its end${view.node ? `, of ${view.node} only` : ""}.`;
   const rest = lacks ? " The folder logs may have more lines." : rows.length ? "" : " No line was found.";
   return [
-    element("h3", "", `Logs around ${(await data.details(view.op))[0]}`),
+    element("h3", "", `Logs around ${(await data.details(view.op)).label}`),
     element("p", "sub", scope + rest),
     ...(rows.length ? [element("pre", "lines", ...rows)] : []),
   ];

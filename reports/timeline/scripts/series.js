@@ -5,7 +5,6 @@ import { byName } from "./text.js";
 /** @import { Chart } from "./draw.js" */
 /** @import { Painter } from "./paint.js" */
 
-const MOST_STRIPS = 8; // of one measure
 const MEBIBYTE = 2 ** 20;
 
 /** @param {number} value */
@@ -22,24 +21,24 @@ export const MEASURES = {
 };
 
 /** Return the lowest and the highest value. @param {Level[]} levels */
-export function rangeOf(levels) {
+function rangeOf(levels) {
   const values = levels.map((level) => level[2]);
   return [values.reduce((a, b) => Math.min(a, b), values[0]), values.reduce((a, b) => Math.max(a, b), 0)];
 }
 
 /**
- * Return the servers to draw: the chosen node, or else those whose values changed most.
- * @param {[string, Level[]][]} servers @param {Pick<View, "node">} view
+ * Choose the servers whose values changed most. Return them with the `top` of their shared scale, and a `remark` on both.
+ * @param {Measure} measure @param {[string, Level[]][]} servers @param {number} most
  */
-export function chooseServers(servers, view, most = MOST_STRIPS) {
+export function chooseServers(measure, servers, most) {
   const ranked = servers
-    .filter(([node]) => !view.node || node === view.node)
     .map((server) => ({ server, range: rangeOf(server[1]) }))
-    .sort((a, b) => b.range[1] - b.range[0] - (a.range[1] - a.range[0]));
-  return ranked
-    .slice(0, most)
-    .map(({ server }) => server)
-    .sort(([a], [b]) => byName(a, b));
+    .sort((a, b) => b.range[1] - b.range[0] - (a.range[1] - a.range[0]))
+    .slice(0, most);
+  const shown = ranked.map(({ server }) => server).sort(([a], [b]) => byName(a, b));
+  const top = Math.max(measure.least, ...ranked.map(({ range }) => range[1]));
+  const choice = shown.length < servers.length ? `; the ${shown.length} of ${servers.length} that changed most` : "";
+  return { shown, top, remark: `0 to ${measure.say(top)}${choice}` };
 }
 
 /** Draw all strips. The faults of a strip's node shade it. @param {Painter} paint @param {Chart} chart */

@@ -3,33 +3,51 @@
 export const SECOND = 1e9;
 export const OUTCOMES = ["ok", "fail", "info"];
 
-/**
- * @param {string} tag
- * @param {string} className
- * @param {...(Node | string)} children
- */
+/** Return the children that exist, so that a caller can write `condition && child`. @param {Child[]} children */
+export function present(children) {
+  return children.filter((child) => child !== false && child !== null && child !== undefined);
+}
+
+/** @param {string} tag @param {string} className @param {...Child} children */
 export function element(tag, className, ...children) {
   const made = document.createElement(tag);
   if (className) made.className = className;
-  made.append(...children);
+  made.append(...present(children));
   return made;
 }
 
-/**
- * @param {string} text
- * @param {() => void} action
- * @param {string} [description] for a button whose text is only a sign
- */
-export function button(text, action, description) {
-  const made = element("button", "", text);
+/** @param {string} text @param {() => void} action @param {Record<string, string>} attributes */
+export function button(text, action, attributes = {}) {
+  const made = having(element("button", "", text), attributes);
   made.addEventListener("click", action);
-  if (description) made.title = made.ariaLabel = description;
   return made;
 }
 
-/** Return a part of timeline.html. @param {string} name */
+/** Return a link that does not reveal this page's address. @param {string} href @param {string} text */
+export function linkTo(href, text) {
+  return having(element("a", "", text), { href, rel: "noreferrer" });
+}
+
+/** Return a list of terms, without those whose value is empty. @param {string} className @param {Child[][]} pairs */
+export function pairList(className, pairs) {
+  const terms = pairs.flatMap(([name, value]) => (value ? [element("dt", "", name), element("dd", "", value)] : []));
+  return element("dl", className, ...terms);
+}
+
+/** Return the element of the page with the id `x-NAME`. @param {string} name */
 export function part(name) {
   return /** @type {HTMLElement} */ (document.getElementById(`x-${name}`));
+}
+
+/** Set attributes. @template {Element} E @param {E} target @param {Record<string, string | number>} attributes */
+export function having(target, attributes) {
+  for (const [name, value] of Object.entries(attributes)) target.setAttribute(name, String(value));
+  return target;
+}
+
+/** Return an input or a select of the page. @param {string} name */
+export function field(name) {
+  return /** @type {HTMLInputElement} */ (part(name));
 }
 
 /** @param {number} number @param {string} noun */

@@ -2,6 +2,9 @@
 // An "op" is the number of an operation in the timeline, from 0 in the order of the invocations.
 // Times are ns since `origin`, or numbers of entries if the history is not `timed`.
 
+/** A child of an element. The helpers skip false, null and undefined. */
+type Child = Node | string | false | null | undefined;
+
 type Span = [begin: number, end: number];
 
 interface Fault {
@@ -124,16 +127,17 @@ interface Index {
   traceUrl: string[];
 }
 
-type Details = [
-  label: string,
-  title: string,
-  error: string,
-  trace: string,
-  keyCount: number,
-  firstKeys: number[],
-  fields: [name: string, text: string][],
-  hits: Hits | null,
-];
+/** `keys` has only the first ones of `keyCount`. */
+interface Details {
+  label: string;
+  title: string;
+  error: string;
+  trace: string;
+  keyCount: number;
+  keys: number[];
+  fields: [name: string, text: string][];
+  hits: Hits | null;
+}
 
 /** For each of `blockOps` operations, how many keys it has, and the numbers of the first ones. */
 interface KeyBlock {
@@ -190,39 +194,13 @@ interface Box {
   height: number;
 }
 
-/** A bar that is no operation: an incident, a fault or the term of a leader. */
+/** A bar that is no operation: an incident, a fault or the term of a leader. Without a `form`, it is solid. */
 interface Band {
   begin: number;
   end: number;
-  y: number;
-  height: number;
   text: string;
   tip: string;
   colour: string;
-  form: "solid" | "hollow" | "point";
-  faded: boolean;
-}
-
-/** Where everything is in the chart, in CSS pixels. */
-interface Layout {
-  width: number;
-  height: number;
-  left: number;
-  headings: { text: string; remark: string; y: number }[];
-  rows: { text: string; y: number; height: number }[];
-  bands: Band[];
-  strips: Strip[];
-  /** The top of each lane of clients; undefined if the filter hides it. */
-  laneTop: (number | undefined)[];
-  laneHeight: number;
-  latency: { y: number; height: number } | null;
-}
-
-/** What the panel and the table of a key can ask for. */
-interface Actions {
-  open(op: number): void;
-  step(direction: number): void;
-  change(changes: Partial<View>): void;
-  showLife(key: string): void;
-  showIncident(incident: Incident): void;
+  form?: "hollow" | "point";
+  faded?: boolean;
 }
