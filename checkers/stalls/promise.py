@@ -10,7 +10,7 @@ from typing import Final
 
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.links import CLIENTS
-from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Sweep
+from quorumquake.harness.records.stalls.probes import Attempt, Conditions, Sweep
 
 PROMPT_MS: Final = 1_000  # for a server's answer to another call, and for the harness's own waits
 
@@ -58,7 +58,7 @@ class Circumstances:
         """Return why the replicas' states cast doubt on the probes' view of the region; empty if they confirm it."""
         if attempt.has_vanished:
             return ""
-        states = _states_of(attempt)
+        states = attempt.states
         if not any(len(states.keys() & majority) for majority in self._majorities(attempt)):
             return "no replica of the majority revealed its state"
         if attempt.epoch is not None and max(state.epoch for state in states.values()) != attempt.epoch:
@@ -75,7 +75,7 @@ class Circumstances:
     def _majorities(self, attempt: Attempt) -> Iterator[tuple[str, ...]]:
         """Yield each healthy, connected majority that hears no leader outside itself."""
         voters = sorted({node for group in attempt.voters for node in group})
-        states = _states_of(attempt).values()
+        states = attempt.states.values()
         leaders = {*attempt.leaders, *(state.leader for state in states)} - {""}
         if any(state.merges_into for state in states):  # it waits for the target, which any of its stores may lead
             leaders.update(voters)
@@ -120,10 +120,5 @@ def _acting_leaders(attempt: Attempt) -> set[str]:
     """
     if attempt.kind == "timestamps":  # a member of PD answers from memory, even if its Raft thread hangs
         return set()
-    states = _states_of(attempt)
-    newest = max((state.term for state in states.values()), default=0)
-    return {node for node, state in states.items() if state.role == "leader" and state.term == newest}
-
-
-def _states_of(attempt: Attempt) -> dict[str, ReplicaState]:
-    return {node: state for node, state in (attempt.replicas or {}).items() if isinstance(state, ReplicaState)}
+    newest = max((state.term for state in attempt.states.values()), default=0)
+    return {node for node, state in attempt.states.items() if state.role == "leader" and state.term == newest}

@@ -123,8 +123,5 @@ class Backups(RecordsCommits):
 
     def judges(self, case: CheckCase) -> list[Checker]:
         is_bank = traits_of(case.workload).kind is BANK
-        return [
-            BackupChecker(
-                BACKUPS.read(case.folder), is_bank=is_bank, has_log=not BackupOptions.read(self.spec).no_log_backup
-            )
-        ]
+        has_log = not BackupOptions.read(self.spec).no_log_backup
+        return [BackupChecker(BACKUPS.read(case.folder), is_bank=is_bank, has_log=has_log)]

@@ -90,9 +90,8 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
         cluster = cluster_in(given)
         if cluster.kind == "docker" and "concurrency" not in given and workload not in (*_LIMIT_LATENCY, STORM):
             options["rate"] = AUTO
-        if cluster.new_servers and not (
-            given.get("topology") or given.get("placement-rules")
-        ):  # these decide the stores
+        has_chosen_stores = given.get("topology") or given.get("placement-rules")
+        if cluster.new_servers and not has_chosen_stores:
             options["kv"] = _replicas_in(given) + 1  # a spare store, so that replicas can move
         return options
 
@@ -176,10 +175,10 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
         """
         if not case.is_whole or self.spec.operations is not None:
             return results
-        missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())
+        coverage = results.details_of(Coverage.name)
+        missed = modes_missed(coverage.get("modes", {}), Modes.of(self.spec).unusual())
         if not self.spec.uses_raw and not _has_collected(case.history):
             missed.append("garbage collection")
-        coverage = results.details_of(Coverage.name)
         in_summary = coverage.get(NEVER_VERIFIED, ())
         added = [name for name in FaultChoice.of(self.spec).wanted_additions if name not in in_summary]
         missed += [f"fault {name}" for name in added if not coverage.get("faults", {}).get(name, {}).get("verified")]

@@ -175,7 +175,7 @@ class WithCollection(Interleaved):
 
     def value(self, now: int) -> dict[str, Any]:
         """Return the value of the next garbage collection operation: its ``id``, and ``safe_point`` if it rises."""
-        self._rounds = self._rounds + 1
+        self._rounds += 1
         ts = self._safe_point.advance(now)
         return {"id": self._rounds, **({"safe_point": ts} if ts > self._in_force and self._collects else {})}
 

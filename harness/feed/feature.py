@@ -1,8 +1,8 @@
 """Joins the subscriber, the clients' record, the checker and the report of ``--change-feed`` to a run."""
 
 import contextlib
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, cast
+from collections.abc import AsyncIterator, Sequence
+from typing import cast
 
 from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.checkers.kinds import BANK
@@ -54,7 +54,7 @@ class FeedWatch(RecordsCommits, KnowsPanics):
     async def during_run(self) -> AsyncIterator[None]:
         run = self.run
         choice = self.spec.cluster_choice
-        for warning in feed_panic_notes(_store_versions(run.cluster.describe())):
+        for warning in feed_panic_notes(store_versions(run.cluster.describe().get("stores"))):
             run.warn(warning)
         async with contextlib.AsyncExitStack() as stack:
             record = CommitRecord(prefix_of(run.workload), self.open_record(FEED))
@@ -104,7 +104,3 @@ class FeedWatch(RecordsCommits, KnowsPanics):
     def judges(self, case: CheckCase) -> list[Checker]:
         total = self.spec.workload_options.get("total") if traits_of(case.workload).kind is BANK else None
         return [FeedChecker(FEED.read(case.folder, case.history.attachments), total)]
-
-
-def _store_versions(described: Mapping[str, Any]) -> list[str]:
-    return store_versions(described.get("stores"))

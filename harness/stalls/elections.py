@@ -109,7 +109,7 @@ class Elections:
         if self._can_lead(of_pd, voters) and (region in self._led or not self._is_hit(voters)):
             return passed
         attempt = await self._failure(passed, of_pd, voters)
-        states = {node: state for node, state in (attempt.replicas or {}).items() if isinstance(state, ReplicaState)}
+        states = attempt.states
         if self._can_lead(leader_of(states) or ("" if of_pd in states else of_pd), voters):
             self._led.add(region)
             return passed
@@ -162,19 +162,19 @@ class Elections:
     # The record.
 
     def _follow_stalls(self, finder: StallFinder, led: Collection[int]) -> None:
-        known = {id(each.stall) for each in self._open}
+        known = {id(followed.stall) for followed in self._open}
         self._open += [_Open(stall, self._faults) for stall in finder.current.values() if id(stall) not in known]
         still_open = []
-        for each in self._open:
-            stall, faults = each.stall, self._faults
+        for followed in self._open:
+            stall, faults = followed.stall, self._faults
             is_current = finder.current.get(stall.last.subject) is stall
             # A further fault restarts the bound, but the majority may yet take over from the first one.
-            lasts = {*each.faults.gone} <= {*faults.gone} and {*each.faults.cuts} <= {*faults.cuts}
+            lasts = {*followed.faults.gone} <= {*faults.gone} and {*followed.faults.cuts} <= {*faults.cuts}
             was_filled = stall.has_recovered or (lasts and stall.last.region in led)
-            if stall.end - stall.start > self._election_ns(stall.last.region, each.faults):
-                self._update(each, was_filled=was_filled, is_current=is_current)
-            if is_current or (each.noted and lasts and not was_filled):
-                still_open.append(each)
+            if stall.end - stall.start > self._election_ns(stall.last.region, followed.faults):
+                self._update(followed, was_filled=was_filled, is_current=is_current)
+            if is_current or (followed.noted and lasts and not was_filled):
+                still_open.append(followed)
         self._open = still_open
 
     def _update(self, followed: _Open, *, was_filled: bool, is_current: bool) -> None:

@@ -238,13 +238,10 @@ class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, Limits
                         ended = partial(_down_for_good, self.run.folder)
                         await FirstLookProbe(self._prober, notice, PATIENCE, ended).look()
                     locks = await self._open_locks(stack)
-                    keys = self._keys.keys()
-                    result = await settle(self._prober, notice, locks, keys, self._safe_point, end_key=self._end_key())
+                    keys, end_key = self._keys.keys(), Access.of(self.spec).end_key
+                    result = await settle(self._prober, notice, locks, keys, self._safe_point, end_key=end_key)
                     return op.replace(value=msgspec.to_builtins(result))
         return op.replace(error=self._failure)
-
-    def _end_key(self) -> bytes:
-        return Access.of(self.spec).end_key
 
     async def _open_locks(self, stack: contextlib.AsyncExitStack) -> LockProbe:
         """Return the sweeper of all locks, with a new client of client-go that no fault has touched."""

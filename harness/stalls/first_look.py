@@ -18,7 +18,6 @@ from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, Fi
 from quorumquake.harness.stalls import agreement
 from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import SWEEP_NS, Prober
-from quorumquake.harness.stalls.routing import Reply
 from quorumquake.harness.system.aio import all_of
 
 _GRACE_NS: Final = 6 * SWEEP_NS  # in which a probe may still pass although the cluster promises nothing
@@ -195,8 +194,8 @@ class FirstLookProbe:
 
     async def _read(self, route: Route, leader: str, store: str) -> Attempt:
         subject: Subject = ("read", route.id, store)
-        reply = Reply(leader, await self._prober.read(subject, route), (leader,))
-        return self._judged(self._prober.attempt(subject, route, reply), self._timers.bound_ms)
+        answer = await self._prober.read(subject, route)
+        return self._judged(self._prober.attempt(subject, route, leader, answer), self._timers.bound_ms)
 
     async def _probe_safe_timestamps(self, route: Route, leader: str, stores: list[str]) -> list[Attempt]:
         """Ask the leader, and once it has passed the followers, which get their safe timestamps from it."""

@@ -14,7 +14,7 @@ from quorumquake.cluster.api.store import LOGICAL_BITS
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
 from quorumquake.harness.stalls.record import ProbeRecord
-from quorumquake.harness.stalls.routing import DEADLINE_S, Deadlines, Reply, Request, Router
+from quorumquake.harness.stalls.routing import DEADLINE_S, Deadlines, Request, Router
 from quorumquake.harness.system.aio import all_of
 
 SWEEP_NS: Final = SECOND
@@ -219,7 +219,7 @@ class Prober:
             return self._deadlines.ask(subject, self.probes.write(route, store, key, ts, self._limit_s))
 
         reply = await self._router.send(route, ask, tries_all=stall is not None and stall.last.replicas is not None)
-        return self.attempt(subject, route, reply)
+        return self.attempt(subject, route, *reply)
 
     def _new_key(self, route: Route) -> bytes | None:
         """Return a new key in the region, or None. A failed attempt can leave a lock, so no key is used twice."""
@@ -242,7 +242,7 @@ class Prober:
         answer = await self._deadlines.ask(subject, self.probes.lock(route, leader, key, self.ts, self._limit_s))
         if answer.outcome == "unsupported":
             return None
-        attempt = self.attempt(subject, route, Reply(leader, answer, (leader,)))
+        attempt = self.attempt(subject, route, leader, answer)
         if answer.lock is None:
             return attempt
         return replace(attempt, mark=answer.lock.start_ts, lock=await self.probes.resolve(answer.lock))
@@ -272,25 +272,30 @@ class Prober:
         if scan.outcome not in ("served", "locked"):
             return Attempt(*subject, leader, f"the locks cannot be scanned: {scan.error}")
         why = f"behind the lock of transaction {scan.lock.start_ts}" if scan.lock else "and no lock is that old"
-        attempt = self.attempt(subject, route, Reply(leader, Answer("refused", f"it is {ts}, {why}"), (leader,)))
+        attempt = self.attempt(subject, route, leader, Answer("refused", f"it is {ts}, {why}"))
         if scan.lock is None:
             return replace(attempt, mark=ts)
         state = await self.probes.resolve(scan.lock) if resolves else "untried"
         return replace(attempt, mark=zlib.crc32(scan.lock.details), lock=state)  # each removed lock is progress
 
-    def attempt(self, subject: Subject, route: Route, reply: Reply) -> Attempt:
-        """Return the record of a probe. It has no voters if the request was at fault, and so promises nothing."""
+    def attempt(
+        self, subject: Subject, route: Route, node: str, answer: Answer, leaders: tuple[str, ...] | None = None
+    ) -> Attempt:
+        """Return the record of a probe. It has no voters if the request was at fault, and so promises nothing.
+
+        ``leaders`` are the servers that may lead; by default, only ``node``.
+        """
         is_late = self._deadlines.was_served_late(subject)
-        outcome = reply.answer.outcome
+        outcome = answer.outcome
         if outcome == "served":
-            return Attempt(*subject, reply.node)
+            return Attempt(*subject, node)
         return Attempt(
             *subject,
-            node=reply.node,
-            error=reply.answer.error or outcome,
+            node=node,
+            error=answer.error or outcome,
             is_late=is_late,
             mark=sum(route.epoch) if outcome == "stale-route" else 0,
-            leaders=reply.leaders,
+            leaders=(node,) if leaders is None else leaders,
             voters=() if outcome == "unsupported" else route.voters,
             epoch=route.epoch,
         )

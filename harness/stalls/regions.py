@@ -14,7 +14,6 @@ from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.stalls.probes import Attempt, ReplicaState, Subject
 from quorumquake.harness.stalls.prober import Prober, key_name
-from quorumquake.harness.stalls.routing import Reply
 from quorumquake.harness.system.aio import all_of
 
 TRANSFER_NS: Final = 3 * SECOND  # a transfer that takes longer counts as refused
@@ -137,7 +136,7 @@ class RegionProbe:
         if answer.outcome == "served" and store != leader:
             answer = await self._prober.read(("replica", route.id, store), route)
             progress = target  # further entries do not help a read
-        attempt = self._prober.attempt(("replica", route.id, store), route, Reply(leader, answer, (leader,)))
+        attempt = self._prober.attempt(("replica", route.id, store), route, leader, answer)
         return replace(attempt, mark=progress)
 
 

@@ -9,7 +9,6 @@ from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.stalls.probes import Attempt
 from quorumquake.harness.stalls.prober import Prober
-from quorumquake.harness.stalls.routing import Reply
 from quorumquake.harness.stalls.surroundings import FailingKey, KeyWatch
 from quorumquake.harness.system.aio import all_of
 
@@ -61,6 +60,7 @@ class Watch:
         direct = await self._prober.lock(route, leader, key)
         if direct is None or direct.error:
             return [direct] if direct else []
-        reply = Reply(leader, Answer("refused", failing.error), (leader,))
-        library = self._prober.attempt(("library", route.id, direct.name), route, reply)
+        library = self._prober.attempt(
+            ("library", route.id, direct.name), route, leader, Answer("refused", failing.error)
+        )
         return [direct, replace(library, mark=failing.since, failures=tuple(failing.invoked))]

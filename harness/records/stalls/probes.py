@@ -108,6 +108,11 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
         """The identity of the probed thing, under which the checker follows its progress."""
         return self.kind, self.region, self.name
 
+    @property
+    def states(self) -> dict[str, ReplicaState]:
+        """The ``replicas`` that have reported their state."""
+        return {node: state for node, state in (self.replicas or {}).items() if isinstance(state, ReplicaState)}
+
 
 class Conditions(msgspec.Struct, frozen=True, omit_defaults=True):
     """What the harness's faults do to the servers.
