@@ -44,7 +44,7 @@ function showFigures({ load, now, regions, more_regions }) {
     pair("failed/s", failed, load.failed[last] ? "x-fail" : ""),
     pair("in doubt/s", info, load.info[last] ? "x-info" : ""),
     pair("p99 of successes", latency(load.p99_ms[last])),
-    regions.length > 0 && pair("regions take no writes", share, stuck ? "x-stuck" : ""),
+    regions.length > 0 && pair("regions take no writes", share, stuck ? "is-bad" : ""),
   );
 }
 
