@@ -15,9 +15,9 @@ import msgspec
 import quorumquake.nemesis.registry  # noqa: F401 (it loads the modules of all faults, and so their effects)
 from quorumquake.cluster.api import Faults
 from quorumquake.harness.history.run_folder import JournalEntry
+from quorumquake.harness.stored.journal import JOURNAL_ENTRY
 from quorumquake.nemesis.effects import Dead, Effect, Resource
 from quorumquake.nemesis.effects.base import EFFECTS
-from quorumquake.nemesis.effects.links import late_links, lost_by_clients
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 
@@ -29,29 +29,10 @@ class JournalHealing(msgspec.Struct):
     failures: list[str] = []
 
 
-class _Late(msgspec.Struct, tag="Late"):
-    sources: list[str]
-    node: str
-    ms: int
-
-    def today(self) -> Effect:
-        return late_links(self.sources, self.node, self.ms)
-
-
-class _Unreachable(msgspec.Struct, tag="Unreachable"):
-    nodes: list[str]
-
-    def today(self) -> Effect:
-        return lost_by_clients(self.nodes)
-
-
-_FORMER: Final = (_Late, _Unreachable)  # effects in the journals of earlier releases
-
-
 def effects_in(entry: JournalEntry) -> list[Effect]:
     """Return the effects that an entry names. Raise msgspec.ValidationError if it is damaged."""
-    stored = msgspec.convert(entry.undo.get("effects", []), list[reduce(operator.or_, (*EFFECTS.values(), *_FORMER))])
-    return [effect if isinstance(effect, Effect) else effect.today() for effect in stored]
+    undo = JOURNAL_ENTRY.upgrade(dict(entry.undo))
+    return msgspec.convert(undo.get("effects", []), list[reduce(operator.or_, EFFECTS.values())])
 
 
 def stopped_by(entry: JournalEntry) -> list[str]:

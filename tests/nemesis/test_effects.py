@@ -12,6 +12,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.run_folder import JournalEntry
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
 from quorumquake.nemesis.effects import Dead, NodeEffect, Paused
+from quorumquake.nemesis.effects.links import late_links, lost_by_clients
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.journal_healing import effects_in, heal_from_journal
 from quorumquake.nemesis.registry import FAULTS
@@ -86,6 +87,15 @@ def test_journals_of_released_versions_name_effects_that_exist():
         {"type": "Armed", "nodes": ["kv1"], "points": [{"name": "p", "action": "panic"}]},
     ]
     assert entry_of(effects_in(JournalEntry(1, "some", {"effects": stored}))).undo["effects"] == stored
+
+
+def test_the_former_effects_on_links_are_read_as_those_of_today():
+    late = {"type": "Late", "sources": ["kv1", "kv3"], "node": "kv2", "ms": 800}
+    entry = JournalEntry(1, "some", {"effects": [late, {"type": "Unreachable", "nodes": ["kv1"]}]})
+    assert effects_in(entry) == [late_links(["kv1", "kv3"], "kv2", 800), lost_by_clients(["kv1"])]
+    for damaged in (late | {"sources": [1, "kv1"]}, late | {"ms": "800"}, {"type": "Late"}):
+        with pytest.raises(msgspec.ValidationError):
+            effects_in(JournalEntry(1, "some", {"effects": [damaged]}))
 
 
 @pytest.mark.parametrize("effects", [[Dead("kv1"), Paused("kv1")], [Paused("kv1"), Dead("kv1")]])
