@@ -58,7 +58,7 @@ def judge_half_commits(
     if not half:
         return Verdict(CLIENT_ANOMALY, valid=True, details=details)
     valid, reason = blame_client(context)
-    note = f"{half} acknowledged commits are missing in part or as a whole{reason}"
+    note = f"{half} acknowledged {'commit is' if half == 1 else 'commits are'} missing in part or as a whole{reason}"
     return evidence.verdict(CLIENT_ANOMALY, valid=valid, details=details, note=note)
 
 

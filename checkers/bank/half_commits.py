@@ -85,10 +85,7 @@ class HalfCommits:
             narrator = BankNarrator(history, bank_facts(history))
             why = _WHY if blame_client(context)[1] else UNEXPLAINED
             evidence.add_all(HALF_COMMIT, half, partial(_explain, narrator, why))
-        verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=whole)
-        if len(half) == 1:
-            verdict.note = verdict.note.replace("commits are", "commit is")
-        return verdict
+        return judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=whole)
 
 
 def _explain(narrator: BankNarrator, why: str, half: HalfCommit) -> Explained:

@@ -176,8 +176,7 @@ def _wrong_feeds(trace: Trace, txns: Sequence[ProgramTxn]) -> Iterator[Violation
         if outcome.streams:
             commits = [entry for txn in txns for entry in txn.feed_entries(step.keys)]
             for anomaly in judge_streams(step.keys, outcome.streams, commits, trace.outcomes[-1]):
-                what = anomaly.text
-                yield Violation(anomaly.name, (number,), f"In step {number}, {what}")
+                yield Violation(anomaly.name, (number,), f"In step {number}, {anomaly.text}")
 
 
 def _stale_snapshots(trace: Trace) -> Iterator[Violation]:

@@ -185,7 +185,7 @@ class _Walks:
             closes = closes[np.argsort(begun[start[closes] % n], kind="stable")]
             closed, first = np.unique(component[start[closes]], return_index=True)
             bound[closed] = length
-            found += [_KnownCycle(edge, edges) for edge in start[closes[first]].tolist()]
+            found += [_KnownCycle(state, edges) for state in start[closes[first]].tolist()]
             passing = at % n != start % n
             start, at = start[passing], at[passing]
         found += self._long(states, bound)

@@ -104,8 +104,8 @@ def _detect_cycles(
     The verdicts are keyed by (isolation level, order), where the order is none, process or real time.
     """
     intervals, process = case.intervals, case.process
-    edges = sum(len(edges.source) for edges in isolated.values())
-    is_usual = not case.is_trial and len(process) <= USUAL_TRANSACTIONS and edges <= USUAL_DEPENDENCIES
+    size = sum(len(edges.source) for edges in isolated.values())
+    is_usual = not case.is_trial and len(process) <= USUAL_TRANSACTIONS and size <= USUAL_DEPENDENCIES
     if is_usual:
         groups = groups_at(ordered(isolated, intervals, process, REALTIME, by_networkx=True), HIGHEST)
     else:
@@ -237,11 +237,9 @@ def _decide_visible(
 def _weakest(refuted: Sequence[Refutation]) -> list[Refutation]:
     """Return the refutations of the weakest models; these also refute all stronger ones."""
     return [
-        model
-        for model in refuted
-        if not any(
-            other is not model and other.level <= model.level and other.order <= model.order for other in refuted
-        )
+        one
+        for one in refuted
+        if not any(other is not one and other.level <= one.level and other.order <= one.order for other in refuted)
     ]
 
 

@@ -135,7 +135,7 @@ class ReadLevel(RegisterConsistency):
         if self._claim is None:
             verdict.valid = True
         if verdict.valid is True:
-            verdict.note = ""
+            verdict.note, verdict.doubts = "", []
         # Anomalies that the claim allows would hide the others.
         verdict.anomalies = [anomaly for anomaly in verdict.anomalies if self._claim in rules_out(anomaly.name)]
         verdict.counts = {name: count for name, count in verdict.counts.items() if self._claim in rules_out(name)}

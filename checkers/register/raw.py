@@ -24,7 +24,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import ATTEMPTS, FAIL, INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
 from quorumquake.harness.core.text import count
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Doubt, Verdict
 from quorumquake.harness.history.history import History
 
 READS: Final = ("get", "batch-get", "scan")
@@ -80,13 +80,13 @@ class RepeatedWrites:
         evidence.add_all(REPEATED_WRITE, denied, explain)
         judged = once.judge(context)
         for anomaly in judged.evidence.anomalies:
-            proof = anomaly.explanation.partition(": ")[2]
-            text = f"only a write that {self._library} sent more than once explains this: {proof}"
+            text = f"only a write that {self._library} sent more than once explains this: {anomaly.text}"
             evidence.add_stated(REPEATED_WRITE, anomaly.ops, text, anomaly.about)
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
         if not evidence.counts:
-            return evidence.verdict(self.name, judged.note, details=details, shortfall=True)
+            doubts = [Doubt.OUT_OF_TIME] if judged.valid == "unknown" else []
+            return evidence.verdict(self.name, judged.note, details=details, shortfall=True, doubts=doubts)
         effects = (
             f"it reported {count(len(denied), 'swap')} as not swapped" if denied else "",
             f"a write took effect twice on {count(twice, 'key')}" if twice else "",

@@ -169,8 +169,7 @@ class _Follower:
         """Yield the violations found since the last call."""
         new, self._reported = self._found.anomalies[self._reported :], len(self._found.anomalies)
         for anomaly in new:
-            words = f"In step {step}, {anomaly.explanation.removeprefix(f'{anomaly.name}: ')}"
-            yield Violation(anomaly.name, (step,), words, lacks_prewrite=lacks_prewrite)
+            yield Violation(anomaly.name, (step,), f"In step {step}, {anomaly.text}", lacks_prewrite=lacks_prewrite)
 
 
 def _ledger_of(history: History) -> Commits:

@@ -27,9 +27,9 @@ _SHOWN: Final = 2_000  # characters of a value in a sentence; only hostile input
 def violations_in(trace: Trace) -> list[Violation]:
     """Return the first promise that each build has broken. If both keep all, return their differences."""
     broken = broken_promise(trace.outcomes)
-    if not trace.against:
-        return [broken] if broken else []
     found = [broken] if broken else []
+    if not trace.against:
+        return found
     if (other := broken_promise(trace.against)) and not (broken and broken.likeness == other.likeness):
         explanation = f"In {OTHER_BUILD}: {other.explanation}"
         found.append(msgspec.structs.replace(other, explanation=explanation, about=OTHER_BUILD))
