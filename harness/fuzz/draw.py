@@ -101,10 +101,8 @@ class _Draw:
         self._left_out = left_out
 
     def _choose[T](self, choices: Sequence[T]) -> T:
-        """Return a random choice. Skip the excluded kinds of fuzz steps, unless no other choice remains."""
-        choices = [
-            choice for choice in choices if choice not in self._left_out
-        ] or choices  # ``program`` drops such steps
+        """Return a random choice that is not left out. If all are, return any: ``program`` then drops its step."""
+        choices = [choice for choice in choices if choice not in self._left_out] or choices
         return choices[self._draw(_position(len(choices)))]
 
     def _chance(self, percent: int) -> bool:

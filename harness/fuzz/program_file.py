@@ -1,12 +1,13 @@
 """Reads the file of a program, and says what is wrong with a step."""
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from quorumquake.harness.core.encoding import decode
-from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_bytes
 from quorumquake.harness.core.text import count, either
 from quorumquake.harness.records.fuzz import request_steps
@@ -39,7 +40,10 @@ def read_program(file: Path) -> Program:
         _require_requests(program, file)
         return program
     for number, step in enumerate(program.steps, start=1):
-        _require_words(step, f"{file}: step {number}: ")
+        where = f"{file}: step {number}: "
+        if step.of:
+            raise UsageError(f"{where}only a program with `requests` has `of`")
+        _require_words(step, MODES_OF_CALL, [step.mode] if step.mode else [], KEYS, where)
         so_far = Program(program.steps[:number], program.pessimistic)
         if so_far.without(()).steps != so_far.steps:
             reason = _why_misplaced(so_far) if step.is_well_formed() else _why_malformed(step)
@@ -69,11 +73,7 @@ def _require_requests(program: Program, file: Path) -> None:
         raise UsageError(f"{file}: a transaction of single requests is pessimistic by the `how` of its step begin")
     for number, step in enumerate(program.steps, start=1):
         where = f"{file}: step {number}: "
-        require_names("call", [step.call], request_steps.FLAGS_OF_CALL, where)
-        if step.mode and not request_steps.FLAGS_OF_CALL[step.call]:
-            raise UsageError(f"{where}{step.call} takes no `how`; remove it")
-        require_names("`how`", request_steps.flags_of(step), request_steps.FLAGS_OF_CALL[step.call], where)
-        require_names("key", step.keys, request_steps.KEYS, where)
+        _require_words(step, request_steps.FLAGS_OF_CALL, request_steps.flags_of(step), request_steps.KEYS, where)
         if step.keys != "".join(sorted(set(step.keys))):
             raise UsageError(f"{where}`keys` must be in order, each once")
         if (step.txn > 0) == (step.call in request_steps.OF_NOBODY) or step.txn < 0:
@@ -82,17 +82,14 @@ def _require_requests(program: Program, file: Path) -> None:
             raise UsageError(f"{where}`of` must be from 0 to {request_steps.MOST_COUNT}")
 
 
-def _require_words(step: Step, where: str) -> None:
-    if step.of:
-        raise UsageError(f"{where}only a program with `requests` has `of`")
-    if step.call not in MODES_OF_CALL:
-        raise UsageError(f"{where}{unknown_name('call', step.call, MODES_OF_CALL)}")
-    modes = [mode for mode in MODES_OF_CALL[step.call] if mode]
+def _require_words(step: Step, calls: Mapping[str, Sequence[str]], given: Sequence[str], keys: str, where: str) -> None:
+    """Raise a UsageError for an unknown call, ``how`` or key. ``given`` has the words in the step's ``how``."""
+    require_names("call", [step.call], calls, where)
+    modes = [mode for mode in calls[step.call] if mode]
     if step.mode and not modes:
         raise UsageError(f"{where}{step.call} takes no `how`; remove it")
-    if step.mode:
-        require_names("`how`", [step.mode], modes, where)
-    require_names("key", step.keys, KEYS, where)
+    require_names("`how`", given, modes, where)
+    require_names("key", step.keys, keys, where)
 
 
 def _why_malformed(step: Step) -> str:

@@ -9,7 +9,7 @@ from quorumquake.checkers.fuzz.requests.judge import CHANGE, violations_in
 from quorumquake.harness.fuzz.requests.ahead import DrawsAhead, Order
 from quorumquake.harness.fuzz.search import FuzzSearch
 from quorumquake.harness.fuzz.tally import Form
-from quorumquake.harness.fuzz.triage import REPETITIONS
+from quorumquake.harness.fuzz.triage import REPETITIONS, Failure
 from quorumquake.harness.records.fuzz.request_steps import ALONE, EVENTS
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.reports.fuzz.finding import FuzzFinding
@@ -30,6 +30,7 @@ class RequestSearch(FuzzSearch):
     """
 
     most_waiting = 10  # their traces are long
+    cuts_batches = True
     ahead: DrawsAhead | None = None
 
     def _draw_programs(self, size: int) -> list[Program]:
@@ -48,9 +49,6 @@ class RequestSearch(FuzzSearch):
         left_out = frozenset({*result.left_out, *(["restart"] if number % _FULL_EVERY else ())})
         avoided = tuple(finding.trace.program.kinds for finding in costly if number % _FULL_EVERY)
         return Order(self.tally.seed, number, size, left_out, avoided)
-
-    def _cuts_batches(self) -> bool:
-        return True
 
     def _violations(self, trace: Trace) -> list[Violation]:
         return violations_in(trace)
@@ -108,30 +106,24 @@ class RequestSearch(FuzzSearch):
                 self.tally.result.unstable += not self.must_stop()
                 return False
         if not self._count_without_shrinking(failure):
-            self._shrink(trace, violation)
+            self._shrink(failure)
         return True
 
-    def _examine_again(self, trace: Trace, violation: Violation) -> None:
+    def _triage(self, trace: Trace, violation: Violation) -> None:
         self._examine(trace, violation, is_first=_is_first(trace, violation))
 
-    def _is_confirmed(self, trace: Trace, violation: Violation) -> bool:
+    def _is_confirmed(self, failure: FuzzFinding) -> bool:
         """Return whether a failure is a finding even without shrinking. A change must show in each repetition."""
-        if violation.rule != CHANGE:
-            return super()._is_confirmed(trace, violation)
-        again, times = self._failures(trace.program, violation, REPETITIONS)
+        if failure.violation.rule != CHANGE:
+            return super()._is_confirmed(failure)
+        again, times = self._failures(failure.trace.program, failure.violation, REPETITIONS)
         return len(again) == times
 
-    def _postpone(self, trace: Trace, violation: Violation) -> None:
-        if _is_first(trace, violation):
-            super()._postpone(trace, violation)
+    def _postpone(self, failure: FuzzFinding) -> None:
+        if _is_first(failure.trace, failure.violation):
+            super()._postpone(failure)
         else:  # only shrinking shows whether it merely follows from the first difference
-            self._let_wait(self._finding(trace, violation))
-
-    def _drop(self, trace: Trace, violation: Violation) -> None:
-        if violation.rule == CHANGE:
-            self.tally.result.unstable += 1
-        else:
-            super()._drop(trace, violation)
+            self._let_wait(failure)
 
     def _is_known_consequence(self, violation: Violation) -> bool:
         shrunk = self._shrunk()
@@ -160,7 +152,7 @@ class RequestSearch(FuzzSearch):
         """Keep a shrunk finding, unless an earlier difference in its program causes it."""
         violation = finding.violation
         if violation.rule == CHANGE and finding.shown < finding.repeated:
-            self.tally.result.unstable += 1
+            self._drop(finding)
             return None
         cause = violations_in(finding.trace)[0]
         if violation.rule != CHANGE or cause.likeness == violation.likeness:
@@ -172,7 +164,7 @@ class RequestSearch(FuzzSearch):
             self.tally.forms.append(Form(violation.rule, False, forms[-1].kinds, place, violation.about))
         return earlier
 
-    def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> tuple[Trace, Violation] | None:
+    def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> Failure | None:
         """Return the trace and the violation if a program still fails like ``like``; otherwise None.
 
         A reliable program must fail twice. One valid run rejects it, because only its steps decide its answers.

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import ClassVar, Final
 
 from quorumquake.checkers.fuzz.programs import CRASH, STUCK, Violation
 from quorumquake.harness.campaigns.loop import Counted, Source, carry_out
@@ -31,6 +31,8 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
         run_with_faults: takes the place of ``run`` for programs that are not being shrunk.
         resumed: the finding of an earlier search whose program has just brought a server down again.
     """
+
+    cuts_batches: ClassVar[bool] = False  # at the time limit; a round of ``explore`` always does
 
     write: Callable[[], None] = lambda: None
     run_with_faults: Callable[[Sequence[Program]], list[Trace | None]] | None = None
@@ -116,10 +118,7 @@ class FuzzSearch(Triage, Source[list[Trace | None]]):
 
     def is_batch_over(self) -> bool:
         """Return whether ``run`` should leave out the programs that have not begun, because the time is over."""
-        return self._is_in_batch and self._cuts_batches() and self._left_s() < 0
-
-    def _cuts_batches(self) -> bool:
-        return self.policy.is_round
+        return self._is_in_batch and (self.cuts_batches or self.policy.is_round) and self._left_s() < 0
 
     def _run_batch(self, programs: Sequence[Program]) -> list[Trace | None]:
         self._is_in_batch = True

@@ -33,9 +33,7 @@ def shortcuts(trace: Trace) -> Iterator[Program]:
 
 
 def _shortest_with(program: Program, encounter: Hashable, depth: int) -> Program:
-    return shrink(program, lambda shorter: any(encounter in of_request for of_request in _encounters(shorter, depth)))[
-        -1
-    ]
+    return shrink(program, lambda shorter: encounter in itertools.chain(*_encounters(shorter, depth)))[-1]
 
 
 def _encounters(program: Program, depth: int) -> list[list[Hashable]]:

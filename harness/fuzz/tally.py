@@ -1,24 +1,19 @@
-"""The folder of ``fuzz``: its result, its findings, and the tally from which ``--resume`` continues."""
+"""The folder of ``fuzz``: its result, and the tally from which ``--resume`` continues."""
 
-import contextlib
 import itertools
 from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import go_source
 from quorumquake.harness.campaigns.tally import Count, Tally, read_tally
-from quorumquake.harness.fuzz.requests.standalone import source_of
 from quorumquake.harness.history.run_folder import FUZZ_RESULT, REPORT, write_whole
 from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.harness.stored.searches import TALLY
 from quorumquake.reports.document.publish import write_page
-from quorumquake.reports.fuzz.finding import FuzzFinding
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_document
-from quorumquake.reports.words.known import draft_entry
 
 TRACES: Final = "programs.jsonl"
 
@@ -74,21 +69,6 @@ def unused_folder(parent: Path, name: str) -> Path:
     """Return ``name``, or else ``name-2`` and so on, so that a continued search overwrites nothing."""
     paths = (parent / (name if number == 1 else f"{name}-{number}") for number in itertools.count(1))
     return next(path for path in paths if not path.exists())
-
-
-def write_finding(finding: FuzzFinding, *, own_cluster: bool, keyspace: str = "") -> None:
-    """Write the program of a finding into its folder, as JSON and in Go, and an entry for ``--known``."""
-    folder = Path(finding.folder)
-    with contextlib.suppress(OSError):  # writing the files says why
-        folder.mkdir()
-    write_whole(folder / "program.json", msgspec.json.format(msgspec.json.encode(finding.trace.program)) + b"\n")
-    about = f"{finding.signature}. {finding.violation.explanation}"
-    if finding.trace.program.requests:
-        source = source_of(finding.trace, finding.violation, about, keyspace)
-    else:
-        source = go_source(finding.trace, finding.violation.steps, about, own_cluster=own_cluster)
-    write_whole(folder / "main.go", source.encode())
-    write_whole(folder / "known.toml", draft_entry(finding.anomaly, finding.signature).encode())
 
 
 def write_result(folder: Path, result: FuzzResult) -> None:

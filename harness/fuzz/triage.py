@@ -7,6 +7,7 @@ from typing import ClassVar, Final
 
 from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.fuzz.programs import Violation, judge
+from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.fuzz.shrink import shrink, without_step
@@ -83,7 +84,7 @@ class Triage:
 
     def _judge(self, traces: Sequence[Trace | None]) -> None:
         for trace in filter(None, traces):
-            if violation := judge(trace):
+            for violation in self._violations(trace):
                 self._triage(trace, violation)
 
     def _triage(self, trace: Trace, violation: Violation) -> None:
@@ -105,7 +106,7 @@ class Triage:
                 shrunk[form.finding].programs += 1
                 self._try_without(trace.program, form.kinds)
                 return
-        finding = self._shrink(trace, violation)
+        finding = self._shrink(failure)
         if finding and finding.match not in ("", match):  # shrinking may have slipped from a new bug to a known one
             self._try_without(trace.program, finding.trace.program.kinds & trace.program.kinds)
 
@@ -122,14 +123,14 @@ class Triage:
         if shrunk := next((finding for finding in same if finding.is_shrunk), None):
             shrunk.programs += 1
         elif self.policy.excuses(failure):
-            self._keep_unshrunk(trace, violation)
+            self._keep_unshrunk(failure)
             if not failure.match and (rest := without_step(trace.program, violation.steps[0])):
                 self._judge(self.run([rest]))  # the model reports only the first wrong call
         elif failure.match and (self.policy.spares_known(failure) or self.policy.accepts(failure)):
-            if same or self._is_confirmed(trace, violation):
-                self._keep_unshrunk(trace, violation)
+            if same or self._is_confirmed(failure):
+                self._keep_unshrunk(failure)
             else:
-                (self._postpone if self.must_stop() else self._drop)(trace, violation)
+                (self._postpone if self.must_stop() else self._drop)(failure)
         elif failure.match and self.policy.accepts(self._finding(trace, violation, repeated=_TRIALS)):
             again, times = self._failures(trace.program, violation, _TRIALS)  # only then does its signature have kinds
             if not times:
@@ -139,8 +140,8 @@ class Triage:
             return False
         return True
 
-    def _fails_reliably(self, trace: Trace, violation: Violation) -> bool:
-        return len(self._failures(trace.program, violation, _TRIALS)[0]) >= RELIABLE
+    def _fails_reliably(self, failure: FuzzFinding) -> bool:
+        return len(self._failures(failure.trace.program, failure.violation, _TRIALS)[0]) >= RELIABLE
 
     def _try_without(self, program: Program, kinds: frozenset[str]) -> None:
         self._judge(self.run([program.without([kind]) for kind in sorted(kinds)]))
@@ -156,25 +157,25 @@ class Triage:
         failures, _ = self._failures(program, like, _TRIALS)
         return failures[0] if len(failures) >= (RELIABLE if is_reliable else 1) else None
 
-    def _is_confirmed(self, trace: Trace, violation: Violation) -> bool:
+    def _is_confirmed(self, failure: FuzzFinding) -> bool:
         """Return whether a failure is a finding even without shrinking. Only repetitions prove a stuck call."""
-        return not violation.needs_repeats or self._fails_reliably(trace, violation)
+        return not failure.violation.needs_repeats or self._fails_reliably(failure)
 
-    def _shrink(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
+    def _shrink(self, failure: FuzzFinding) -> FuzzFinding | None:
         """Shrink a failed program, or let it wait if the policy allows that; return its finding if it is shrunk."""
-        failure = self._finding(trace, violation)
+        trace, violation = failure.trace, failure.violation
         may_wait = self.policy.may_wait(failure)
         if self.must_stop() or (may_wait and not self._may_shrink()):
-            self._postpone(trace, violation)
+            self._postpone(failure)
             return None
         found_s = round(self.age_s, 1)
         self.say(f"a program of {len(trace.program.steps)} steps shows {violation.rule}; shrinking it")
         examples = {trace.program: (trace, violation)}
         # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
-        is_reliable = self._fails_reliably(trace, violation)
+        is_reliable = self._fails_reliably(failure)
         if violation.needs_repeats and not is_reliable:
             has_failed_before = trace.program in self._confirmed
-            (self._postpone if has_failed_before or self.must_stop() else self._drop)(trace, violation)
+            (self._postpone if has_failed_before or self.must_stop() else self._drop)(failure)
             return None
 
         def is_due() -> bool:
@@ -191,41 +192,44 @@ class Triage:
         example, is_cut = examples[forms[-1]], self.age_s > found_s + SHRINK_S
         again, times = ([], 0) if is_due() else self._failures(forms[-1], violation, REPETITIONS)
         if not times:  # shrinking continues later from the shortest program, unless that shows another known bug
-            kept = example if self._finding(*example).match == failure.match else (trace, violation)
+            shortest = self._finding(*example)
+            kept = shortest if shortest.match == failure.match else failure
             if violation.needs_repeats:
-                self._confirmed.add(kept[0].program)
-            self._postpone(*kept)
+                self._confirmed.add(kept.trace.program)
+            self._postpone(kept)
             return None
         finding = FuzzFinding(*example, len(again), times, found_s, is_cut, recognised=self.recognise(*example))
         return self._keep_shrunk(finding, forms)
 
     def _keep_shrunk(self, finding: FuzzFinding, forms: Sequence[Program]) -> FuzzFinding | None:
         """Keep a finding with the kinds of each stage of its shrinking. Return the finding that stays."""
-        violation, finding = finding.violation, self.add(finding)
+        rule, by_library, about = finding.violation.likeness
+        finding = self.add(finding)
         position = self._shrunk().index(finding)
         for form in reversed(forms):
-            rule, by_library, about = violation.likeness
             new = Form(rule, by_library, form.kinds, position, about)
             if new not in self.tally.forms:
                 self.tally.forms.append(new)
         return finding
 
-    def _postpone(self, trace: Trace, violation: Violation) -> None:
+    def _postpone(self, failure: FuzzFinding) -> None:
         """Let a failed program wait to be shrunk. It is a finding meanwhile, unless it could not be confirmed."""
-        failure = self._finding(trace, violation)
-        if trace.program in self._confirmed or self._unshrunk_finding(failure.listed_as().key):
+        if failure.trace.program in self._confirmed or self._unshrunk_finding(failure.listed_as().key):
             self.add(failure)
-        elif self._is_confirmed(trace, violation):
-            self._confirmed.add(trace.program)
+        elif self._is_confirmed(failure):
+            self._confirmed.add(failure.trace.program)
             self.add(failure)
         elif not self.must_stop():
-            self._drop(trace, violation)
+            self._drop(failure)
             return
         self._let_wait(failure)
 
-    def _drop(self, trace: Trace, violation: Violation) -> None:
-        del trace, violation
-        self.tally.stuck_by_chance += 1
+    def _drop(self, failure: FuzzFinding) -> None:
+        """Count a failure that did not repeat."""
+        if failure.violation.rule == CHANGE:
+            self.tally.result.unstable += 1
+        else:
+            self.tally.stuck_by_chance += 1
 
     def _let_wait(self, failure: FuzzFinding) -> None:
         alike = self._waiting.setdefault(failure.listed_as().key, [])
@@ -233,10 +237,10 @@ class Triage:
             alike.append((failure.trace, failure.violation))
             self.tally.unshrunk.append(failure.trace)
 
-    def _keep_unshrunk(self, trace: Trace, violation: Violation) -> None:
+    def _keep_unshrunk(self, failure: FuzzFinding) -> None:
         """Make a finding of a program that this search need not shrink. A continued search may shrink it."""
-        self.add(self._finding(trace, violation))
-        self.tally.unshrunk.append(trace)
+        self.add(failure)
+        self.tally.unshrunk.append(failure.trace)
 
     def _unshrunk_finding(self, key: Key) -> FuzzFinding | None:
         findings = self.tally.result.findings
@@ -267,7 +271,7 @@ class Triage:
         for trace, violation in failures:
             self.tally.unshrunk.remove(trace)
             if not successor or self._may_shrink():
-                self._examine_again(trace, violation)
+                self._triage(trace, violation)
                 uncounted -= 1
             alike = (
                 finding for finding in findings if finding.violation.likeness == likeness and finding.match == key[2]
@@ -275,6 +279,3 @@ class Triage:
             successor = next(alike, None)
         if successor:
             successor.programs += max(0, uncounted)
-
-    def _examine_again(self, trace: Trace, violation: Violation) -> None:
-        self._triage(trace, violation)

@@ -4,7 +4,7 @@ import functools
 
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.fuzz.requests.draw import draw_program
+from quorumquake.harness.fuzz.requests.draw import draw_events, draw_program
 from quorumquake.harness.fuzz.requests.play import answered_by, play
 from quorumquake.harness.records.fuzz.request_steps import KEYS, SETTINGS
 from quorumquake.harness.records.fuzz.steps import Program, Step, Trace
@@ -26,7 +26,7 @@ def drawn(seed):
     """Return a drawn program. Every third one has events of the store."""
     stream = Streams(seed)("program")
     settings = [flag for flag in SETTINGS if stream.chance(1, 3)]
-    return draw_program(stream, (), settings, has_events=seed % 3 == 0)
+    return draw_program(stream, (), settings, draw_events(stream, ()) if seed % 3 == 0 else []).program
 
 
 def outcomes_on(store, program):

@@ -67,28 +67,22 @@ def draw_batch(
     for number in range(with_events + (size - with_events) * _CANDIDATES):
         stream = streams("program", number)
         without = {*left_out, *(stream.choice(kinds) for kinds in optional if kinds)}
-        events = _events(stream, without | {"safe-point"}) if number < with_events else []
-        candidates.append(
-            _draw(stream, without, settings, ["safe-point"] if with_events > 1 and not number else events)
-        )
-    return [candidate.program for candidate in candidates[:with_events]] + rarest(
-        candidates[with_events:], size - with_events
-    )
+        events = draw_events(stream, without | {"safe-point"}) if number < with_events else []
+        if with_events > 1 and not number:
+            events = ["safe-point"]
+        candidates.append(draw_program(stream, without, settings, events))
+    eventful = [candidate.program for candidate in candidates[:with_events]]
+    return eventful + rarest(candidates[with_events:], size - with_events)
 
 
-def draw_program(
-    stream: Stream, left_out: Collection[str] = (), settings: Collection[str] = (), *, has_events: bool = False
-) -> Program:
-    """Draw one program."""
-    return _draw(stream, left_out, settings, _events(stream, left_out) if has_events else []).program
-
-
-def _events(stream: Stream, left_out: Collection[str]) -> list[str]:
+def draw_events(stream: Stream, left_out: Collection[str]) -> list[str]:
+    """Draw one or two events of the store for a program."""
     allowed = [call for call in _EVENTS if call not in left_out]
     return [stream.choice(allowed) for _ in range(stream.between(1, 2)) if allowed]
 
 
-def _draw(stream: Stream, left_out: Collection[str], settings: Collection[str], events: list[str]) -> Candidate:
+def draw_program(stream: Stream, left_out: Collection[str], settings: Collection[str], events: list[str]) -> Candidate:
+    """Draw one program with these events of the store."""
     without = {*left_out, *(kind for kind, share in _SHARES.items() if not stream.chance(share, 100))}
     if FLASHBACK_IN_MEMORY in left_out and "memory-locks" in settings:
         without.add("flashback")

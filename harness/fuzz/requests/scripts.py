@@ -25,9 +25,8 @@ def writer(sketch: Sketch) -> Script:
     if is_pipelined:
         yield from _flush(sketch, who, client)
     else:
-        keys = sketch.some(
-            sketch.rows[:-1] if sketch.may("shared-lock", 70) else sketch.rows
-        )  # the last row is for shared locks
+        # The last row is for shared locks.
+        keys = sketch.some(sketch.rows[:-1] if sketch.may("shared-lock", 70) else sketch.rows)
         if sketch.may("one-phase", 25 if client.is_pessimistic else 5):
             yield from _outdate(sketch, sketch.stream.choice(keys))
         if client.is_pessimistic:

@@ -14,7 +14,8 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.explore.rounds.summary import summarise_search
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
-from quorumquake.harness.fuzz.tally import write_finding, write_result
+from quorumquake.harness.fuzz.finding_folders import write_finding
+from quorumquake.harness.fuzz.tally import write_result
 from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from quorumquake.reports.terminal.console import as_json

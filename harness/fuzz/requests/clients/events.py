@@ -1,9 +1,8 @@
 """Subscriptions of the change feed, and the events of the store between two stretches of a program."""
 
 from quorumquake.harness.fuzz.requests.clients.locks import await_locks, wake_all
-from quorumquake.harness.fuzz.requests.clients.reads import NO_LIMIT
 from quorumquake.harness.fuzz.requests.clients.upkeep import has_shared_locks, read_records, resolve_up_to
-from quorumquake.harness.fuzz.requests.clients.world import Client, Play, Stop, World, require, single_locks
+from quorumquake.harness.fuzz.requests.clients.world import Client, Play, Stop, World, require
 from quorumquake.harness.records.fuzz.request_steps import INDEX, KEYS, ROWS, flags_of
 from quorumquake.harness.records.fuzz.requests import FIRST, Message, after_pause
 from quorumquake.harness.records.fuzz.steps import Step
@@ -90,8 +89,7 @@ def wait(world: World, step: Step) -> Play[None]:
             *(client.start - 1 for client in world.clients.values() if _may_block_resolved_ts(world, client)),
         ])
     for start, end in world.regions() if world.subscriptions else ():
-        request = {"max_version": reachable, "start_key": start, "end_key": end, "limit": NO_LIMIT}
-        locks = single_locks((yield from world.ask("KvScanLock", request, start)).get("locks", ()))
+        locks = yield from world.scan_locks(reachable, start, end)
         changes = (lock for lock in locks if lock.get("lock_type", "Put") in ("Put", "Del"))
         reachable = min([reachable, *(lock["lock_version"] - 1 for lock in changes)])
     yield from pause(world, lets_pd_pass=True)

@@ -35,7 +35,7 @@ def lock(world: World, client: Client, step: Step) -> Play[None]:
     if "waits" not in flags:
         answer = yield from world.attempt(step, client, Ask("KvPessimisticLock", request, keys[0]))
     elif (answer := (yield from world.ask("queue", request | {"wait_timeout": _WAIT_MS}, keys[0]))).get("waiting"):
-        client.waiting = step, request
+        client.waiting = request
         return
     if answer is not None:
         _note_answer(world, client, request, answer)
@@ -100,8 +100,7 @@ def _note_answer(world: World, client: Client, request: Message, answer: Message
 def wake(world: World, client: Client, _step: Step | None = None) -> Play[None]:
     """Take the answer to a lock that has waited in the store."""
     require(client.waiting)
-    assert client.waiting is not None
-    (_, request), client.waiting = client.waiting, None
+    request, client.waiting = client.waiting, {}
     answer = yield from world.ask("wake", {"start_version": client.start}, request["mutations"][0]["key"])
     _note_answer(world, client, request, answer)
 

@@ -3,8 +3,7 @@
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.events import pause, resume
-from quorumquake.harness.fuzz.requests.clients.reads import NO_LIMIT
-from quorumquake.harness.fuzz.requests.clients.world import Play, World, require
+from quorumquake.harness.fuzz.requests.clients.world import NO_LIMIT, Play, World, require
 from quorumquake.harness.records.fuzz.request_steps import flags_of, key_after
 from quorumquake.harness.records.fuzz.requests import LONG, Message
 from quorumquake.harness.records.fuzz.steps import Step

@@ -1,13 +1,9 @@
 """The beginning of a client, and its reads (``txnsnapshot/snapshot.go`` and ``scan.go``)."""
 
-from typing import Final
-
-from quorumquake.harness.fuzz.requests.clients.world import Client, Play, World, locks_in, require
+from quorumquake.harness.fuzz.requests.clients.world import NO_LIMIT, Client, Play, World, locks_in, require
 from quorumquake.harness.records.fuzz.request_steps import OF_READERS, flags_of
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
 from quorumquake.harness.records.fuzz.steps import Step
-
-NO_LIMIT: Final = 1024  # more keys than a program has
 
 
 def begin(world: World, step: Step) -> Play[None]:

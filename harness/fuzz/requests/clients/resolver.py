@@ -3,8 +3,7 @@
 from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients.locks import await_locks
-from quorumquake.harness.fuzz.requests.clients.reads import NO_LIMIT
-from quorumquake.harness.fuzz.requests.clients.world import Client, Inquiry, Play, World, require
+from quorumquake.harness.fuzz.requests.clients.world import NO_LIMIT, Client, Inquiry, Play, World, require
 from quorumquake.harness.records.fuzz.request_steps import INDEX, flags_of
 from quorumquake.harness.records.fuzz.requests import HIGHEST, MILLISECOND_TS, Ask, Message
 from quorumquake.harness.records.fuzz.steps import Step
@@ -27,8 +26,7 @@ def scan_lock(world: World, client: Client, step: Step) -> Play[None]:
     start, end = world.range_of(step.keys)
     if world.settings & {"pipelined-locks", "memory-locks"}:
         yield from await_locks(world)
-    request = {"max_version": client.start, "start_key": start, "end_key": end, "limit": step.of or NO_LIMIT}
-    client.meet((yield from world.ask("KvScanLock", request, start)).get("locks", ()), 0)
+    client.meet((yield from world.scan_locks(client.start, start, end, step.of or NO_LIMIT)), 0)
 
 
 def status(world: World, client: Client, step: Step) -> Play[None]:
@@ -43,7 +41,7 @@ def status(world: World, client: Client, step: Step) -> Play[None]:
     now = world.clock if inquiry.lock.get("lock_ttl") else HIGHEST
     is_expired = world.is_expired(start, inquiry.lock.get("lock_ttl", 0))
     if "cleanup" in flags:  # the call of older clients, which know no async commit
-        require(is_expired and not inquiry.is_pessimistic and not _may_be_async(world, step))
+        require(is_expired and not inquiry.is_pessimistic and "async" not in world.clients[step.of].flags)
         request = {"key": inquiry.lock["primary_lock"], "start_version": start, "current_ts": now}
         answer = yield from world.attempt(step, client, Ask("KvCleanup", request, request["key"]))
         if answer is not None and "error" not in answer:
@@ -55,10 +53,6 @@ def status(world: World, client: Client, step: Step) -> Play[None]:
             if answer.get("action") == "MinCommitTSPushed" and inquiry.caller:
                 client.ignored.add(start)
     _note_for_reads(client, inquiry)
-
-
-def _may_be_async(world: World, step: Step) -> bool:
-    return "async" in world.clients[step.of].flags
 
 
 def ask_status(inquiry: Inquiry, now: int, *, rolls_back: bool) -> Ask:

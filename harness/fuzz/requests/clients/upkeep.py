@@ -5,16 +5,7 @@ from typing import Final
 
 from quorumquake.harness.fuzz.requests.clients import commits, resolver
 from quorumquake.harness.fuzz.requests.clients.locks import SHARED, await_locks, release, wake_all
-from quorumquake.harness.fuzz.requests.clients.reads import NO_LIMIT
-from quorumquake.harness.fuzz.requests.clients.world import (
-    Client,
-    Inquiry,
-    Play,
-    Stop,
-    World,
-    require,
-    single_locks,
-)
+from quorumquake.harness.fuzz.requests.clients.world import Client, Inquiry, Play, Stop, World, require
 from quorumquake.harness.records.fuzz.request_steps import KEYS, ROWS, flags_of
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
 from quorumquake.harness.records.fuzz.steps import Step
@@ -49,8 +40,7 @@ def resolve_up_to(
     for round_ in range(_ROUNDS + 1):
         left = []
         for start, end in world.regions():
-            request = {"max_version": ts, "start_key": start, "end_key": end, "limit": NO_LIMIT}
-            found = single_locks((yield from world.ask("KvScanLock", request, start)).get("locks", ()))
+            found = yield from world.scan_locks(ts, start, end)
             locks = [lock for lock in found if lock["lock_version"] <= ts and lock["lock_version"] not in spared]
             left += locks
             if round_ < _ROUNDS:

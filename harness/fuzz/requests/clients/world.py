@@ -12,6 +12,7 @@ from quorumquake.harness.records.fuzz.steps import Step
 
 type Play[T] = Generator[Ask, Message, T]
 
+NO_LIMIT: Final = 1024  # more keys than a program has
 # The store computes timestamps slightly above ours, and these must not reach the next millisecond.
 _LAST_LOGICAL: Final = MILLISECOND_TS - 10
 # TiKV's ``TxnSource``: written by TiCDC; by Lightning.
@@ -98,7 +99,7 @@ class Client:
         absent: the locked keys that the store has found absent, so that the client may insert them.
         cached: the keys that it has asked to lock while the change feed ran.
         buffer: the mutations that it has not sent yet.
-        waiting: the step and the request of a lock that waits in the store.
+        waiting: the request of a lock that waits in the store.
         met: its inquiries, by the key and the start_ts of the lock.
         ignored: the transactions whose locks its reads ignore.
         accessible: the committed transactions from whose locks its reads take the values.
@@ -116,7 +117,7 @@ class Client:
     cached: set[str] = field(default_factory=set)
     buffer: dict[str, Message] = field(default_factory=dict)
     commit: Commit | None = None
-    waiting: tuple[Step, Message] | None = None
+    waiting: Message = field(default_factory=dict)
     met: dict[tuple[str, int], Inquiry] = field(default_factory=dict)
     ignored: set[int] = field(default_factory=set)
     accessible: set[int] = field(default_factory=set)
@@ -146,7 +147,7 @@ class Client:
 
     def meet(self, locks: Iterable[Message], caller: int) -> None:
         """Remember these locks. A shared one stands for the locks within it."""
-        for lock in single_locks(locks):
+        for lock in _single_locks(locks):
             self.met[lock["key"], lock["lock_version"]] = Inquiry(lock, caller, lock.get("lock_ttl", 0))
 
 
@@ -275,6 +276,11 @@ class World:
         self.sent.append(Sent(call, request, answer, at, self.clock, fate))
         return answer
 
+    def scan_locks(self, ts: int, start: str, end: str, limit: int = NO_LIMIT) -> Play[list[Message]]:
+        """Return the locks in a range of one region, of the transactions up to ``ts``."""
+        request = {"max_version": ts, "start_key": start, "end_key": end, "limit": limit}
+        return _single_locks((yield from self.ask("KvScanLock", request, start)).get("locks", ()))
+
     def attempt(self, step: Step, client: Client, ask: Ask) -> Play[Message | None]:
         """Send a request under the fault of a step. Return None if the client gets no answer."""
         flags = flags_of(step)
@@ -290,7 +296,7 @@ class World:
             self.sent[-1] = replace(self.sent[-1], told=commit_ts)
 
 
-def single_locks(locks: Iterable[Message]) -> list[Message]:
+def _single_locks(locks: Iterable[Message]) -> list[Message]:
     """Return these locks, with each shared one replaced by the locks within it."""
     found = (single for lock in locks for single in lock.get("shared_lock_infos") or [lock])
     return sorted(found, key=lambda lock: (lock["key"], lock["lock_version"]))

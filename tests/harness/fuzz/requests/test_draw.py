@@ -4,7 +4,7 @@ import pytest
 
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.fuzz.requests.calls import left_out as left_out_on
-from quorumquake.harness.fuzz.requests.draw import draw_batch, draw_program
+from quorumquake.harness.fuzz.requests.draw import draw_batch, draw_events, draw_program
 from quorumquake.harness.fuzz.requests.play import settings_of
 from quorumquake.harness.records.fuzz.request_steps import BASIC, EVENTS, KINDS, SETTINGS
 from tests.support.properties import SEEDS
@@ -46,7 +46,7 @@ def test_a_kind_that_is_left_out_is_never_drawn():
     for seed in range(60 * SEEDS):
         stream = Streams(seed)("program")
         left_out = stream.sample(optional, len(optional) // 3)
-        assert draw_program(stream, left_out, has_events=True).kinds.isdisjoint(left_out)
+        assert draw_program(stream, left_out, (), draw_events(stream, left_out)).program.kinds.isdisjoint(left_out)
 
 
 @pytest.mark.long
@@ -60,7 +60,7 @@ def test_a_kind_that_is_left_out_is_never_drawn():
 )
 def test_a_release_that_scans_no_lock_in_memory_gets_no_flashback_beside_one(versions, setting, is_drawn):
     left_out = left_out_on(versions, (), replicas=1, has_ttl=False)
-    programs = (draw_program(Streams(seed)("program"), left_out, [setting]) for seed in range(40))
+    programs = (draw_program(Streams(seed)("program"), left_out, [setting], []).program for seed in range(40))
     assert any("flashback" in program.kinds for program in programs) == is_drawn
 
 
