@@ -24,6 +24,7 @@ class Derived(History):
         rows = np.repeat(original.row_start[at] - self.row_start[:-1], counts) + np.arange(self.row_start[-1])
         self.rows = {name: column[rows] for name, column in original.rows.items()}
 
-    def ops(self, kind: int | None = None) -> Iterator[Op]:
-        """Yield all operations of this view, or only the ones whose type has the code ``kind``."""
-        return (self.op(index) for index in range(self.n) if kind is None or self.type[index] == kind)
+    def ops_at(self, positions: Longs, *, shallow: bool = False) -> Iterator[Op]:
+        """Read the operations at these positions of the view, each by itself and in full."""
+        del shallow
+        return map(self.op, positions.tolist())

@@ -1,7 +1,6 @@
 """The history of a run for checkers and reports: columns over all operations, and each operation in full."""
 
 import bisect
-import itertools
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
@@ -73,9 +72,9 @@ class History:
             self.time = np.maximum.accumulate(np.maximum(given, 0))
             self.times = given if ((given >= 0) & (given < self.time)).any() else None
         self.process = _join(chunks, "process")
-        self._span = _ends(_join_narrow(chunks, "length"))
+        self._span = _ends(chunks, "length")
         self.implied: Mask = np.zeros(self.n, bool) if source.implied is None else source.implied
-        self.row_start = _ends(_join_narrow(chunks, "rows"))
+        self.row_start = _ends(chunks, "rows")
         self.fields = {name: _join(chunks, f"field.{name}") for name in encoder.fields}
         self.rows = {name: _join(chunks, f"row.{name}") for name in encoder.row_fields}
         try:
@@ -176,12 +175,8 @@ class History:
     def ops(self, kind: int | None = None) -> Iterator[Op]:
         """Read all operations from the file, or only those whose ``type`` has the code ``kind``."""
         for first in range(0, self.n, _READ_OPS):
-            span = self._span[first : first + _READ_OPS + 1].tolist()
-            text = self._source.read(self._start + span[0], self._start + span[-1])
-            kinds = self.type[first : first + _READ_OPS].tolist()
-            for index, (start, end) in enumerate(itertools.pairwise(span), start=first):
-                if kind is None or kinds[index - first] == kind:
-                    yield self._form.op(text[start - span[0] : end - span[0]], index)
+            types = self.type[first : first + _READ_OPS]
+            yield from self.ops_at(first + (np.arange(len(types)) if kind is None else np.flatnonzero(types == kind)))
 
     def ops_at(self, positions: Longs, *, shallow: bool = False) -> Iterator[Op]:
         """Read the operations at these positions. If they lie close together, that takes one read of the file.
@@ -239,10 +234,6 @@ def _join(chunks: list[Chunk], name: str) -> Longs:
     return np.concatenate([chunk.columns.pop(name) for chunk in chunks], dtype=np.int64)
 
 
-def _join_narrow(chunks: list[Chunk], name: str) -> Integers:
-    return np.concatenate([chunk.columns.pop(name) for chunk in chunks])
-
-
 def _join_f(chunks: list[Chunk]) -> tuple[list[str], Ints]:
     """Merge the chunks' operation names into one list; return it, and each entry's position in that list."""
     codes: dict[str, int] = {}
@@ -254,10 +245,9 @@ def _join_f(chunks: list[Chunk]) -> tuple[list[str], Ints]:
     return list(codes), np.concatenate(parts, dtype=np.int32)
 
 
-def _ends(lengths: Integers) -> Longs:
-    """Return the running totals, from 0."""
-    totals = np.zeros(len(lengths) + 1, np.int64)
-    totals[1:] = lengths
+def _ends(chunks: list[Chunk], name: str) -> Longs:
+    """Return the running totals of a column, from 0."""
+    totals = np.concatenate([[0], *(chunk.columns.pop(name) for chunk in chunks)], dtype=np.int64)
     return np.cumsum(totals, out=totals)
 
 
