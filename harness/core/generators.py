@@ -64,42 +64,35 @@ class Modified(Wrapper):
 # Simple generators.
 
 
-class _Each:
-    def __init__(self, make: Callable[[Context], NextOp]) -> None:
-        self.next = make
+class _Functions:
+    """A generator that consists of two functions."""
 
-    def update(self, op: Op) -> None:
-        """Ignore the operation."""
+    def __init__(self, next_op: Callable[[Context], NextOp], update: Callable[[Op], None] = lambda _: None) -> None:
+        self.next = next_op
+        self.update = update
 
 
 def each(make: Callable[[Context], NextOp]) -> Generator:
     """Return a generator that calls ``make`` for each operation."""
-    return _Each(make)
+    return _Functions(make)
 
 
 def repeat(f: str, value: Any = None) -> Generator:
     """Repeat the same operation forever."""
-    return _Each(lambda ctx: fill(ctx, f, value))
-
-
-class _Deferred:
-    def __init__(self, make: Callable[[], Generator]) -> None:
-        self._make = make
-        self._made: Generator | None = None
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._made is None:
-            self._made = self._make()
-        return self._made.next(ctx)
-
-    def update(self, op: Op) -> None:
-        if self._made is not None:
-            self._made.update(op)
+    return each(lambda ctx: fill(ctx, f, value))
 
 
 def deferred(make: Callable[[], Generator]) -> Generator:
     """Return a generator that calls ``make`` when it is first asked, and then delegates to the result."""
-    return _Deferred(make)
+    made: Generator | None = None
+
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal made
+        if made is None:
+            made = make()
+        return made.next(ctx)
+
+    return _Functions(next_op, lambda op: None if made is None else made.update(op))
 
 
 def at_times(schedule: Sequence[tuple[int, Op]]) -> Generator:
@@ -218,19 +211,14 @@ def until(generator: Generator, holds: Callable[[], bool], every_ns: int) -> Gen
     return Modified(generator, next_op)
 
 
-class _Observed(Modified):
-    def __init__(self, inner: Generator, observe: Callable[[Op], None]) -> None:
-        super().__init__(inner, inner.next)
-        self._observe = observe
-
-    def update(self, op: Op) -> None:
-        self._observe(op)
-        self.inner.update(op)
-
-
 def observed(generator: Generator, observe: Callable[[Op], None]) -> Generator:
     """Pass each invocation and completion to ``observe`` before the generator gets it."""
-    return _Observed(generator, observe)
+
+    def update(op: Op) -> None:
+        observe(op)
+        generator.update(op)
+
+    return _Functions(generator.next, update)
 
 
 def stagger(
@@ -265,30 +253,25 @@ def stagger(
     return Modified(generator, next_op)
 
 
-class _UntilOk(Wrapper):
-    def __init__(self, inner: Generator) -> None:
-        super().__init__(inner)
-        self._open: set[int | str] = set()
-        self._done = False
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._done:
-            return None
-        answer = self.inner.next(ctx)
-        if is_taken(answer, ctx):
-            self._open.add(answer.process)
-        return answer
-
-    def update(self, op: Op) -> None:
-        if op.type != INVOKE and op.process in self._open:
-            self._open.discard(op.process)
-            self._done = self._done or op.type == OK
-        super().update(op)
-
-
 def until_ok(generator: Generator) -> Generator:
     """Stop after the first operation that is ``ok``."""
-    return _UntilOk(generator)
+    busy: set[int | str] = set()
+    is_done = False
+
+    def next_op(ctx: Context) -> NextOp:
+        answer = None if is_done else generator.next(ctx)
+        if is_taken(answer, ctx):
+            busy.add(answer.process)
+        return answer
+
+    def update(op: Op) -> None:
+        nonlocal is_done
+        if op.type != INVOKE and op.process in busy:
+            busy.discard(op.process)
+            is_done = is_done or op.type == OK
+        generator.update(op)
+
+    return _Functions(next_op, update)
 
 
 def marked_final(generator: Generator) -> Generator:
@@ -303,38 +286,29 @@ def marked_final(generator: Generator) -> Generator:
     return Modified(generator, next_op)
 
 
-class _OnThreads(Wrapper):
-    def __init__(self, inner: Generator, *, nemesis: bool) -> None:
-        super().__init__(inner)
-        self._nemesis = nemesis
-
-    def next(self, ctx: Context) -> NextOp:
-        return self.inner.next(self._narrow(ctx))
-
-    def _narrow(self, ctx: Context) -> Context:
-        nemesis = self._nemesis
+def _on_threads(generator: Generator, *, nemesis: bool) -> Generator:
+    def next_op(ctx: Context) -> NextOp:
         if ctx.narrowed is not None:
-            return ctx.narrowed(ctx.time, nemesis)
-        return Context(
-            time=ctx.time,
-            free=tuple([thread for thread in ctx.free if isinstance(thread, str) == nemesis]),
-            processes={t: process for t, process in ctx.processes.items() if isinstance(t, str) == nemesis},
-            streams=ctx.streams,
-        )
+            return generator.next(ctx.narrowed(ctx.time, nemesis))
+        free = tuple([thread for thread in ctx.free if isinstance(thread, str) == nemesis])
+        processes = {thread: process for thread, process in ctx.processes.items() if isinstance(thread, str) == nemesis}
+        return generator.next(Context(ctx.time, free, processes, ctx.streams))
 
-    def update(self, op: Op) -> None:
-        if (op.process == NEMESIS) == self._nemesis:
-            super().update(op)
+    def update(op: Op) -> None:
+        if (op.process == NEMESIS) == nemesis:
+            generator.update(op)
+
+    return _Functions(next_op, update)
 
 
 def on_nemesis(generator: Generator) -> Generator:
     """Let the nemesis carry out the operations."""
-    return _OnThreads(generator, nemesis=True)
+    return _on_threads(generator, nemesis=True)
 
 
 def clients(generator: Generator) -> Generator:
     """Let clients carry out the operations."""
-    return _OnThreads(generator, nemesis=False)
+    return _on_threads(generator, nemesis=False)
 
 
 class _EachProcess:
