@@ -18,7 +18,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Client, ClientFactory, Context, Generator, KeepsPartial, Pending
-from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op, TimedOp
+from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, UNRECORDABLE, Op, TimedOp
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 
@@ -27,8 +27,6 @@ GRACE_S: Final = 1.0  # for open operations to finish after the run is stopped
 CANCEL_S: Final = 5.0  # for cancelled operations to return; then the interpreter completes them
 TICK_S: Final = 0.1  # between two calls of should_stop
 
-# Errors of values that have no JSON.
-UNRECORDABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)
 _END_OF_PROCESS: Final = (KeyboardInterrupt, SystemExit)
 
 

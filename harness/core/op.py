@@ -58,6 +58,8 @@ REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT, SETTLE, WAIT_F
 WAITED: Final = "waited"  # in the plan of a fault that followed a wait: what the wait saw, in words
 STATE_LOST: Final = "state_lost"  # in the evidence of such a fault: why the awaited state was gone when it took effect
 
+UNRECORDABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)  # the errors of a value that has no JSON
+
 
 class Op(msgspec.Struct, omit_defaults=True):
     """An invocation or a completion.

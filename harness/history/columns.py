@@ -178,7 +178,7 @@ def make_chunk(
         encoder=encoder.name,
         version=encoder.version,
         columns=names,
-        widths=[_WIDTHS.index(column.dtype.newbyteorder("<").str.replace("|", "<")) for column in columns.values()],
+        widths=[column.itemsize.bit_length() - 1 for column in columns.values()],
         f_names=f_names,
         ops=len(arrays[0]),
         rows=len(columns[names[-1]]) if encoder.row_fields else 0,

@@ -11,17 +11,15 @@ import msgspec
 
 from quorumquake.harness.core.credentials import public_op
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import LINE
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.op import UNRECORDABLE, Op
 from quorumquake.harness.history.compression import GzipWriter
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.epoch_folder import all_entries
-from quorumquake.harness.history.format import validated
+from quorumquake.harness.history.format import readable_line, validated
 from quorumquake.harness.history.importers.detection import format_of, with_meaning
 from quorumquake.harness.history.importers.loading import each_op
 from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.importers.translation import Translation
-from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 
@@ -70,21 +68,12 @@ def _write(ops: Iterator[Op], name: str, target: str, line_of: Callable[[Op], by
         count = 0
         for op in ops:
             try:
-                write(_readable(line_of(public_op(op))))
-            except (ValueError, TypeError, OverflowError, RecursionError) as error:
+                write(readable_line(line_of(public_op(op))))
+            except UNRECORDABLE as error:
                 raise UsageError(f"cannot write operation {op.index} of {name}: {error}") from None
             count += 1
         if not count:
             raise UsageError(f"{name} has no operations")
-
-
-def _readable(line: bytes) -> bytes:
-    """Return a JSON or EDN line unchanged; raise a ValueError if it is too long or too deeply nested to read again."""
-    if len(line) > LINE.most:
-        raise ValueError(f"it is longer than {LINE}")
-    if is_too_deep(line):
-        raise ValueError(TOO_DEEP)
-    return line
 
 
 def _ops(source: Source) -> Iterator[Op]:

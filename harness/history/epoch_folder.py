@@ -217,8 +217,7 @@ class _Whole(Source):
         encode = msgspec.json.Encoder().encode
         with tempfile.TemporaryFile() as file:
             file.writelines(encode(op) + b"\n" for op in all_entries(run))
-            file.flush()
-            super().__init__(os.dup(file.fileno()), str(run.path), [])
+            super().__init__(file, str(run.path), [])
         self._run = run
 
     def sha256(self) -> str:

@@ -179,12 +179,9 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
             moments = [int(clock[place]) for place in places] or [begin, end]
             active = in_force(faults, min(moments), max(moments))
             if active or unclear is None or unclear > max(moments):
-                spans = [
-                    FaultSpan(fault.kind, fault.targets, fault.start_ns, fault.end_ns, fault.links)
-                    if has_times
-                    else FaultSpan(fault.kind, fault.targets, 0, 0, fault.links)
-                    for fault in active
-                ]
+                spans = [FaultSpan(each.kind, each.targets, each.start_ns, each.end_ns, each.links) for each in active]
+                if not has_times:
+                    spans = [msgspec.structs.replace(span, start_ns=0, end_ns=0) for span in spans]
         requests = (_request_sentences(history, pairs, afterwards) if faults else []) or msgspec.UNSET
         found.append(msgspec.structs.replace(anomaly, start_ns=begin, end_ns=end, faults=spans, requests=requests))
     return found

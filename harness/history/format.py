@@ -19,7 +19,7 @@ import numpy as np
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.credentials import public_op
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import DIGITS
+from quorumquake.harness.core.input_limits import DIGITS, LINE
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES
 from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_span, is_too_deep
@@ -132,7 +132,7 @@ def history_error(source: Source, at: int, reason: str, kind: str = "") -> Usage
 _MISSING: Final = re.compile(r"Object missing required field `(\w+)`")
 _OTHER: Final = re.compile(r"Expected `([^`]+)`, got `([^`]+)`(?: - at `\$\.?([^`]*)`)?")
 _CHOICE: Final = re.compile(r"Invalid enum value (.+) - at `\$\.?([^`]*)`")
-_JSON_TYPES: Final = frozendict({
+JSON_TYPES: Final = frozendict({
     "int": "an integer",
     "float": "a fraction",
     "str": "a string",
@@ -153,7 +153,7 @@ def _describe_error(error: msgspec.ValidationError) -> str:
     elif match := _CHOICE.fullmatch(text):
         text = f"its {match[2]} is {match[1]}, none of {', '.join(TYPES)}"
     elif match := _OTHER.fullmatch(text):
-        expected, got = ([_JSON_TYPES.get(name, name) for name in names.split(" | ")] for names in (match[1], match[2]))
+        expected, got = ([JSON_TYPES.get(name, name) for name in names.split(" | ")] for names in (match[1], match[2]))
         text = f"{f'its {match[3]}' if match[3] else 'it'} is {' or '.join(got)}, not {' or '.join(expected)}"
     return f"not an operation: {text}"
 
@@ -196,6 +196,15 @@ class JsonLines:
     def lead(self, text: bytes) -> int:
         """Return the number of blank bytes at the start of ``text``."""
         return len(text) - len(text.lstrip())
+
+
+def readable_line(line: bytes) -> bytes:
+    """Return a JSON or EDN line unchanged; raise a ValueError if it is too long or too deeply nested to read again."""
+    if len(line) > LINE.most:
+        raise ValueError(f"it is longer than {LINE}")
+    if is_too_deep(line):
+        raise ValueError(TOO_DEEP)
+    return line
 
 
 def decode_lines(text: bytes, *decoders: msgspec.json.Decoder[Any]) -> tuple[list[Any], Integers] | None:

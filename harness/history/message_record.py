@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.message_file import MessageBlock, read_message_blocks
 from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
 from quorumquake.harness.history.store_message import Batch
@@ -92,8 +92,8 @@ class _Gaps:
     def resume(self, first_ns: int, last_ns: int) -> bool:
         """Note the times of a batch, and return whether it follows a gap."""
         follows_gap = self._missing > 0
-        self._close(f"{first_ns / SECOND:.3f} s")
-        self._since = f"{last_ns / SECOND:.3f} s"
+        self._close(instant(first_ns))
+        self._since = instant(last_ns)
         return follows_gap
 
     def end(self, *, has_end_mark: bool) -> None:

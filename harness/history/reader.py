@@ -4,9 +4,10 @@ The file may be anything, so each problem becomes one sentence with the line num
 accepted, because a killed harness leaves one.
 """
 
+import contextlib
 import zlib
 from array import array
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +23,8 @@ from quorumquake.harness.system.tuning import no_garbage_collection
 
 # Errors that an encoder may raise for a value of another workload.
 _ENCODER_ERRORS: Final = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError)
+type _Columns = tuple[list[Integers], Integers, list[Integers]]
+type _Refusal = Callable[[int, Exception], OtherKind]  # makes the error for the operation at a position in its block
 
 
 class OtherKind(UsageError):
@@ -64,18 +67,16 @@ def _matching_chunks(source: Source, columns: Path, encoder: RowEncoder) -> list
     """
     chunks: list[Chunk] = []
     start = 0
-    try:
+    with contextlib.suppress(OSError):
         for chunk in read_chunks(columns, encoder):
             header = chunk.header
             if header.start != start or header.end > source.size or _crc(source, header) != header.history_crc:
                 line = _count_ops(chunks) + 1
                 if chunks or Path(source.name).name == HISTORY:  # otherwise the columns are those of another file
                     source.warnings.append(f"{columns} does not match the history and is ignored from line {line} on")
-                return chunks
+                break
             chunks.append(chunk)
             start = header.end
-    except OSError:
-        return chunks
     return chunks
 
 
@@ -93,14 +94,6 @@ def _crc(source: Source, header: ChunkHeader) -> int:
 # New columns.
 
 
-class _Refused(Exception):
-    """The encoder does not accept the operation at ``position`` in its block."""
-
-    def __init__(self, position: int, error: Exception) -> None:
-        super().__init__(str(error) or type(error).__name__)
-        self.position = position
-
-
 def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncoder) -> Chunk:
     """Encode a block of parsed operations as columns of integers, and return them as one ``Chunk``.
 
@@ -108,12 +101,13 @@ def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncode
         OtherKind: the encoder does not accept an operation.
     """
     ops = block.ops
-    try:
-        fields, counts, rows = _encode_ops(ops, encoder)
-    except _Refused as error:
-        start = block.start + int(block.lengths[: error.position].sum())
-        start += form.lead(source.read(start, start + int(block.lengths[error.position])))
-        raise OtherKind(*history_error(source, start, str(error), encoder.name).args) from None
+
+    def refusal(position: int, error: Exception) -> OtherKind:
+        start = block.start + int(block.lengths[:position].sum())
+        start += form.lead(source.read(start, start + int(block.lengths[position])))
+        return OtherKind(*history_error(source, start, str(error) or type(error).__name__, encoder.name).args)
+
+    fields, counts, rows = _encode_ops(ops, encoder, refusal)
     names = [op.f for op in ops]
     codes = {name: code for code, name in enumerate(dict.fromkeys(names))}
     f = ints(list(map(codes.__getitem__, names)))
@@ -122,7 +116,7 @@ def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncode
     return make_chunk(encoder, columns, list(codes), (block.start, end))
 
 
-def _encode_ops(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers], Integers, list[Integers]]:
+def _encode_ops(ops: Sequence[Op], encoder: RowEncoder, refusal: _Refusal) -> _Columns:
     """Encode operations; return their field columns, the number of rows of each, and the columns of these rows.
 
     A row is a repeated item of an operation's value, such as a micro-operation.
@@ -131,14 +125,12 @@ def _encode_ops(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers],
         try:
             return _checked(encoder, len(ops), *encoder.encode_many(ops))
         except _ENCODER_ERRORS:
-            _encode_one_by_one(ops, encoder)
+            _encode_one_by_one(ops, encoder, refusal)
             raise  # ``encode`` accepts every operation: the encoder contradicts itself
-    return _encode_one_by_one(ops, encoder)
+    return _encode_one_by_one(ops, encoder, refusal)
 
 
-def _checked(
-    encoder: RowEncoder, ops: int, fields: Sequence[Any], counts: Any, rows: Sequence[Any]
-) -> tuple[list[Integers], Integers, list[Integers]]:
+def _checked(encoder: RowEncoder, ops: int, fields: Sequence[Any], counts: Any, rows: Sequence[Any]) -> _Columns:
     """Return an encoder's output for ``ops`` operations as int64 arrays; raise ValueError if the sizes are wrong.
 
     ``fields`` has columns with one integer per operation. ``counts`` says how many items, such as micro-operations,
@@ -156,7 +148,7 @@ def _checked(
     return of_ops[1:], of_ops[0], of_rows
 
 
-def _encode_one_by_one(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers], Integers, list[Integers]]:
+def _encode_one_by_one(ops: Sequence[Op], encoder: RowEncoder, refusal: _Refusal) -> _Columns:
     width = len(encoder.row_fields)
     fields = array("q")
     counts = array("q")
@@ -165,7 +157,7 @@ def _encode_one_by_one(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Int
         try:
             of_op, of_rows = encode(encoder, op)
         except _ENCODER_ERRORS as error:
-            raise _Refused(position, error) from None
+            raise refusal(position, error) from None
         fields.extend(of_op)
         rows.extend(of_rows)
         counts.append(len(of_rows) // width if width else 0)

@@ -11,6 +11,7 @@ import os
 import secrets
 import shutil
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -94,9 +95,8 @@ class RunFolder:
 
     def make_latest(self) -> None:
         """Point both links ``latest`` to this run. Call this when the run has a history."""
-        parent = self.path.parent
         make_latest_beside(self.path)
-        _point(parent.parent / LATEST, f"{parent.name}/{self.path.name}")
+        make_latest_above(self.path, self.path.parent.parent)
 
     @staticmethod
     def open(path: Path) -> RunFolder:
@@ -252,8 +252,7 @@ def _point(link: Path, target: str) -> None:
 
 
 def _newest(parent: Path) -> RunFolder:
-    files = (*parent.glob(f"*/{HISTORY}"), *parent.glob(f"*/*/{HISTORY}"))
-    files += (*parent.glob(f"*/{EPOCHS}"), *parent.glob(f"*/*/{EPOCHS}"))
+    files = (file for name in (HISTORY, EPOCHS) for above in ("*", "*/*") for file in parent.glob(f"{above}/{name}"))
     found = [file.parent for file in files if file.stat().st_size]
     if not found:
         raise UsageError(f"there is no run in {parent}")
@@ -311,7 +310,7 @@ class Journal:
         whole = content.rfind(b"\n") + 1
         if whole < len(content):
             os.ftruncate(self._fd, whole)  # an incomplete line, whose fault was not injected
-        self._next += max((entry.id for entry in _entries(path, content[:whole])), default=0)
+        self._next += max((entry.id for entry in _entries(path, content)), default=0)
 
     def begin(self, fault: str, undo: dict[str, Any]) -> int:
         """Record a fault before it is injected; return its number for ``undone``.
@@ -364,7 +363,7 @@ def open_entries(path: Path) -> list[JournalEntry]:
     except OSError as error:
         raise UsageError(f"cannot read the faults journal {path}: {error.strerror}") from None
     found: dict[int, JournalEntry] = {}
-    for entry in _entries(path, content[: content.rfind(b"\n") + 1]):
+    for entry in _entries(path, content):
         if entry.undone:
             found.pop(entry.id, None)
         else:
@@ -372,12 +371,10 @@ def open_entries(path: Path) -> list[JournalEntry]:
     return list(reversed(found.values()))
 
 
-def _entries(path: Path, content: bytes) -> list[JournalEntry]:
-    decoder = msgspec.json.Decoder(JournalEntry)
-    entries: list[JournalEntry] = []
-    for number, line in enumerate(content.splitlines(), start=1):
+def _entries(path: Path, content: bytes) -> Iterator[JournalEntry]:
+    """Yield the entries in the complete lines of a journal."""
+    for number, line in enumerate(content[: content.rfind(b"\n") + 1].splitlines(), start=1):
         try:
-            entries.append(decoder.decode(line))
+            yield msgspec.json.decode(line, type=JournalEntry)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             raise UsageError(f"{path} is not a faults journal: line {number}: {error}") from None
-    return entries

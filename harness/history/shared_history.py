@@ -20,8 +20,8 @@ import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import open_regular
-from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
+from quorumquake.harness.core.op import UNRECORDABLE, Op
+from quorumquake.harness.history.format import UNREADABLE, readable_line
 from quorumquake.harness.history.recorder import LINE_LIMIT
 
 NEW_PROCESS: Final = -1  # the process of the first operation of a process, whose index becomes the number
@@ -178,14 +178,9 @@ def _encode(op: Op) -> bytes:
         UsageError: it has no JSON, or is too long or too deeply nested.
     """
     try:
-        line = _TO_JSON(op) + b"\n"
-    except (ValueError, TypeError, OverflowError, RecursionError) as error:
+        return readable_line(_TO_JSON(op) + b"\n")
+    except UNRECORDABLE as error:
         raise UsageError(f"the value of {op.f!r:.80} cannot be recorded: {error}") from None
-    if len(line) > LINE_LIMIT:
-        raise UsageError(f"the value of {op.f!r:.80} cannot be recorded: it is longer than {LINE_LIMIT >> 20} MiB")
-    if is_too_deep(line):
-        raise UsageError(f"the value of {op.f!r:.80} cannot be recorded: {TOO_DEEP}")
-    return line
 
 
 def _decode(line: bytes, path: Path) -> Op:
@@ -196,7 +191,7 @@ def _decode(line: bytes, path: Path) -> Op:
     """
     try:
         return _FROM_JSON(line)
-    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
+    except UNREADABLE:
         raise _not_a_recording(path) from None
 
 

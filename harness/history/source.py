@@ -15,7 +15,7 @@ import weakref
 import zlib
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 import numpy as np
 
@@ -45,14 +45,17 @@ class Source:
     mapping = ""
     is_literal = False
 
-    def __init__(self, fd: int, name: str, warnings: list[str]) -> None:
-        self._fd = fd
+    def __init__(self, file: IO[bytes] | Source, name: str, warnings: list[str]) -> None:
+        """Read what ``file`` has now. The caller may close it."""
+        if not isinstance(file, Source):
+            file.flush()
+        fd = self._fd = os.dup(file.fileno())
         self._close = weakref.finalize(self, os.close, fd)
         self.name = name
         head = os.pread(fd, len(codecs.BOM_UTF8), 0) if stat.S_ISREG(os.fstat(fd).st_mode) else b""
         self._skipped = len(head) if head == codecs.BOM_UTF8 else 0  # bytes before the text, which positions ignore
         self.warnings = warnings
-        self.assumed: list[str] = []  # what the file does not say, see ``harness.core.verdict.Reading``
+        self.assumed: list[str] = []  # what the file does not say, see ``harness.records.results.Reading``
         self.needed: list[str] = []  # those of them on which a valid verdict depends
         self.ignored_fields: Collection[str] = ()  # see ``--ignore-fields``
         self.size = os.fstat(fd).st_size - self._skipped
@@ -70,7 +73,7 @@ class Source:
             with path.open("rb", buffering=0) as file:
                 head = os.pread(file.fileno(), 2, 0) if stat.S_ISREG(os.fstat(file.fileno()).st_mode) else None
                 if head is not None and head != GZIP_MAGIC:
-                    return Source(os.dup(file.fileno()), str(path), [])
+                    return Source(file, str(path), [])
                 with open(file.fileno(), "rb", closefd=False) as stream:
                     return _copy(stream, str(path))
         except (OSError, zlib.error, ValueError) as error:
@@ -82,8 +85,7 @@ class Source:
         """Create a source from bytes."""
         with tempfile.TemporaryFile() as file:
             file.write(content)
-            file.flush()
-            return Source(os.dup(file.fileno()), name, [])
+            return Source(file, name, [])
 
     def fileno(self) -> int:
         """Return the file descriptor."""
@@ -184,5 +186,4 @@ def _copy(stream: io.BufferedReader, name: str) -> Source:
                     raise too_long(name, line)
         except EOFError:
             warnings.append(f"{name} is an incomplete gzip file; the operations before its end were read")
-        file.flush()
-        return Source(os.dup(file.fileno()), name, warnings)
+        return Source(file, name, warnings)

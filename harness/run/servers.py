@@ -40,16 +40,15 @@ def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str
     """
     if not cluster_in({**file, **typed}).new_servers:
         return run_fields(typed, file)
-    chosen = _chosen(typed, file)
-    sites = wanted_sites(chosen, _pd_config(chosen))
+    chosen, sites = _chosen(typed, file)
     fields = run_fields({**typed, **_options_of_topology(chosen, sites)}, _sizes(chosen, sites) | dict(file))
     return fields | {"docker": _completed(fields["docker"], fields["zones"], sites)}
 
 
-def _chosen(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+def _chosen(typed: Mapping[str, Any], file: Mapping[str, Any]) -> tuple[dict[str, Any], WantedSites | None]:
     chosen = with_topology_read({**file, **with_topology_read(typed), **joined_settings(file, typed)})
     require_possible(chosen.get("set", ()))
-    return chosen
+    return chosen, wanted_sites(chosen, _pd_config(chosen))
 
 
 def _sizes(chosen: Mapping[str, Any], sites: WantedSites | None) -> dict[str, int]:
@@ -68,8 +67,7 @@ def _pd_config(chosen: Mapping[str, Any]) -> dict[str, Any]:
 
 def servers_of(typed: Mapping[str, Any], file: Mapping[str, Any]) -> DockerOptions:
     """Return the options of a cluster that is made for no particular run. Raises like ``fields_of_run``."""
-    chosen = _chosen(typed, {**file, "zones": ""})
-    sites = wanted_sites(chosen, _pd_config(chosen))
+    chosen, sites = _chosen(typed, {**file, "zones": ""})
     return _completed(docker_options(_sizes(chosen, sites) | chosen | _options_of_topology(chosen, sites)), "", sites)
 
 
@@ -91,8 +89,7 @@ def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> di
 
     An option wins over the topology, but the version of a typed topology wins over that in a TOML file.
     """
-    chosen = _chosen(typed, file)
-    return _options_of_topology(chosen, wanted_sites(chosen, _pd_config(chosen)))
+    return _options_of_topology(*_chosen(typed, file))
 
 
 def _options_of_topology(chosen: Mapping[str, Any], sites: WantedSites | None) -> dict[str, Any]:

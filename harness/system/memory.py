@@ -79,11 +79,8 @@ class Memory:
 
 def resident(process: int) -> int:
     """Return the resident memory of a process in bytes; 0 if the system does not report it."""
-    try:
-        pages = Path(f"/proc/{process}/statm").read_bytes().split()[1]
-    except OSError, IndexError:
-        return 0
-    return int(pages) * os.sysconf("SC_PAGE_SIZE")
+    pages = system_text(Path(f"/proc/{process}/statm")).split()
+    return int(pages[1]) * os.sysconf("SC_PAGE_SIZE") if pages[1:] else 0
 
 
 def amount(size: float) -> str:

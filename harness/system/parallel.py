@@ -1,5 +1,6 @@
 """Runs two computations at the same time, one of them in a copy of this process."""
 
+import contextlib
 import pickle
 from collections.abc import Callable
 from typing import Final
@@ -17,7 +18,10 @@ def compute_both[First, Second](
     So ``second`` must have no side effects, and must take no lock that another thread may hold. If the child fails,
     this process calls ``second`` itself, and so raises its errors.
     """
-    child = _start(second) if in_parallel else None
+    child = None
+    if in_parallel:
+        with contextlib.suppress(OSError):  # a limit on processes or memory
+            child = Child.fork(lambda connection: connection.sendall(frame(pickle.dumps(second()))))
     if child is None:
         return first(), second()
     try:
@@ -26,13 +30,6 @@ def compute_both[First, Second](
     finally:
         child.kill()
     return result, pickle.loads(message) if message else second()  # noqa: S301 (from our own child)
-
-
-def _start(function: Callable[[], object]) -> Child | None:
-    try:
-        return Child.fork(lambda connection: connection.sendall(frame(pickle.dumps(function()))))
-    except OSError:  # a limit on processes or memory
-        return None
 
 
 def _receive(child: Child) -> bytearray | None:

@@ -28,8 +28,8 @@ from quorumquake.cluster.tikv.clients.library import Openers, OpenStore, divided
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
-from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable
-from quorumquake.harness.core.op import BY_HARNESS, CLIENT_MISTAKES, REQUEST_FAULTS, Op, TimedOp
+from quorumquake.harness.core.interpreter import GuardedClient, unrecordable
+from quorumquake.harness.core.op import BY_HARNESS, CLIENT_MISTAKES, REQUEST_FAULTS, UNRECORDABLE, Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store

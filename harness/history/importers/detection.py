@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import os
 import re
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -57,7 +56,7 @@ def other_reading(source: Translation, columns: Mapping[str, str]) -> Translatio
 
     Return the new conversion to our JSON lines, with its list of ambiguities cleared.
     """
-    again = Source(os.dup(source.original.fileno()), source.name, [])
+    again = Source(source.original, source.name, [])
     other = _translate(again, Given({**source.given.columns, **columns}, source.given.ignored))
     other.doubts = []
     other.timing = None
@@ -111,7 +110,7 @@ def _syntax_of(source: Source) -> Syntax:
 
 def _has_rows(source: Source, syntax: Syntax, given: Given) -> bool:
     """Whether a JSON or EDN file is really a table: one record for each operation, with its start and end."""
-    head = Source(os.dup(source.fileno()), source.name, [])
+    head = Source(source, source.name, [])
     records = itertools.islice((each for block in syntax.records(head) for each in block.values), _FIRST)
     try:
         maps = list(map(as_map, records))

@@ -6,6 +6,7 @@ other names: it ends a ``kill``, but it begins what ``stop`` ends. If a history 
 which is which. Then, and after operations with other names, it is unclear which faults are in force.
 """
 
+import itertools
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -171,17 +172,9 @@ def _start_or_stop(name: _Name, known: list[_Name]) -> Meaning:
 
 def events_of(ops: Sequence[Op]) -> Iterator[NemesisEvent]:
     """Join each invocation with its completion, which is the next operation and has the same name."""
-    waiting: Op | None = None
-    for op in ops:
-        if waiting is not None and op.f == waiting.f:
-            yield NemesisEvent(waiting, op)
-            waiting = None
-            continue
-        if waiting is not None:
-            yield NemesisEvent(waiting, None)
-        waiting = op
-    if waiting is not None:
-        yield NemesisEvent(waiting, None)
+    for _, run in itertools.groupby(ops, lambda op: op.f):
+        for invocation, *completion in itertools.batched(run, 2, strict=False):
+            yield NemesisEvent(invocation, completion[0] if completion else None)
 
 
 def spans_of(ops: Sequence[Op]) -> ForeignFaults:

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, READ, OpType
-from quorumquake.harness.history.format import FIELDS
+from quorumquake.harness.history.format import FIELDS, JSON_TYPES
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.fields import FieldRoles, Fields, moment_of
 from quorumquake.harness.history.importers.names import AGAINST_INVALID, SKIP, Given
@@ -32,13 +32,6 @@ _MAX: Final = 2**63 - 1
 _RETURN: Final = frozenset(("return", "response", "complete", "completion"))  # types that leave the outcome open
 _WITH_VALUES: Final = frozenset(("write", "cas", "add", "insert", "append", "enqueue"))
 _CHANGES: Final = _WITH_VALUES | {"acquire", "release", "delete"}
-_JSON_TYPES: Final = frozendict({
-    float: "a fraction",
-    bool: "a boolean",
-    list: "a list",
-    dict: "a map",
-    str: "a string",
-})
 
 
 class Draft(msgspec.Struct, array_like=True, gc=False):
@@ -374,7 +367,8 @@ def _natural(name: str, value: Any, unset: int | None = UNSET) -> int | None:
     if value is None or (value := _whole(value)) == unset:
         return None
     if type(value) is not int:
-        raise ValueError(f"not an operation: its {name} is {_JSON_TYPES[type(value)]}, not an integer")
+        found = JSON_TYPES[{list: "array", dict: "object"}.get(type(value), type(value).__name__)]
+        raise ValueError(f"not an operation: its {name} is {found}, not an integer")
     if not 0 <= value <= _MAX:
         raise ValueError(f"the {name} {value} is not within 0 and 2^63")
     return value

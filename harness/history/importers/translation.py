@@ -3,7 +3,6 @@
 The reader follows one answer and records the others. A verdict counts only if these give it, too.
 """
 
-import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import IO, Final, NamedTuple
 
@@ -121,8 +120,7 @@ class Translation(Source):
     """
 
     def __init__(self, original: Source, file: IO[bytes], lines: Lines, title: str, doubts: Doubts) -> None:
-        file.flush()
-        super().__init__(os.dup(file.fileno()), original.name, original.warnings)
+        super().__init__(file, original.name, original.warnings)
         self.assumed = original.assumed
         self.needed = original.needed
         self.numbers = lines.number

@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.op import UNRECORDABLE, Op
 from quorumquake.harness.history.columns import INVOKE_CODE, TYPE_CODES, TYPES
 from quorumquake.harness.history.importers.records import ENCODER
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects
@@ -16,7 +16,6 @@ from quorumquake.harness.history.importers.spreadsheet.columns import TableError
 from quorumquake.harness.history.importers.spreadsheet.order import Spans
 from quorumquake.harness.history.importers.translation import Lines
 
-_NO_JSON: Final = (TypeError, ValueError, OverflowError, RecursionError)
 _NANOSECOND: Final = 1000  # picoseconds
 
 
@@ -47,7 +46,7 @@ def packed(values: list[Any]) -> list[Any]:
     """
     try:
         return list(map(msgspec.Raw, ENCODER.encode_lines(values).split(b"\n")[:-1]))
-    except _NO_JSON:
+    except UNRECORDABLE:
         return values  # ``write_events`` reports it
 
 
@@ -85,7 +84,7 @@ def write_events(file: BinaryIO, entries: TableOps, spans: Spans, events: Longs)
 def _encode(ops: Sequence[Op], rows: Sequence[int]) -> bytes:
     try:
         return ENCODER.encode_lines(ops)
-    except _NO_JSON as error:
+    except UNRECORDABLE as error:
         if len(ops) == 1:
             raise TableError(f"row {rows[0]}: a value has no JSON: {error}") from None
     return b"".join(_encode([op], [row]) for op, row in zip(ops, rows, strict=True))

@@ -12,6 +12,7 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import NAME
 from quorumquake.harness.core.op import INFO
+from quorumquake.harness.core.text import count
 from quorumquake.harness.history.importers.names import AGAINST_VALID, SKIP, Given
 from quorumquake.harness.history.importers.spreadsheet.alike import pick
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet, TableError, as_option, assign
@@ -179,7 +180,6 @@ def _order(sheet: Sheet, entries: TableOps, spans: Spans, step: int) -> tuple[Lo
         (overlapping, "that began while their process had another one"),
     ):
         if found:
-            operations = "1 operation" if len(found) == 1 else f"{len(found):,} operations"
             where = f"(the first is in row {entries.row[min(found)]})"
-            sheet.assume(f"other processes for {operations} {why} {where}", needed=True)
+            sheet.assume(f"other processes for {count(len(found), 'operation')} {why} {where}", needed=True)
     return order.events, process
