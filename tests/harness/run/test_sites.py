@@ -176,7 +176,7 @@ def manifest_with_memory(quantity):
     ],
 )
 def test_the_memory_of_a_manifest_is_a_quantity_of_kubernetes(quantity, size):
-    assert manifest_with_memory(quantity).store_memory == size
+    assert manifest_with_memory(quantity).deployment.store_memory == size
 
 
 @pytest.mark.parametrize("quantity", ["4GB", "4g", "-1Gi"])
