@@ -85,24 +85,19 @@ class SimTxn:
         found: dict[bytes, bytes | None] = {**await self._snapshot.batch_get([k for k in keys if k not in own]), **own}
         return {key: value for key in keys if (value := found.get(key)) is not None}
 
-    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Read a range, including the transaction's own writes."""
-        return await self._scan(start, end, limit, reverse=False)
-
     async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         """Read a range from its end, including the transaction's own writes."""
-        return await self._scan(start, end, limit, reverse=True)
+        return await self.scan(start, end, limit, reverse=True)
 
-    async def _scan(self, start: bytes, end: bytes, limit: int, *, reverse: bool) -> list[tuple[bytes, bytes]]:
-        scan = self._snapshot.scan_reverse if reverse else self._snapshot.scan
+    async def scan(self, start: bytes, end: bytes, limit: int, *, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        """Read a range, including the transaction's own writes."""
         own = {
             key: write.value
             for key, write in self._writes.items()
             if write.kind != "lock" and start <= key and (end == wire.INFINITY or key < end)
         }
         # Each own write can hide at most one key of the snapshot, so this limit is sufficient.
-        found: dict[bytes, bytes | None] = dict(await scan(start, end, limit + len(own)))
-        found.update(own)
+        found = dict(await self._snapshot.scan(start, end, limit + len(own), reverse=reverse)) | own
         return [(key, value) for key, value in sorted(found.items(), reverse=reverse) if value is not None][:limit]
 
     # Locking and writing.

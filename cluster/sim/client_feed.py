@@ -27,7 +27,7 @@ class SimChangeFeed:
             raise UnavailableBeforeCommit(f"the simulation has pruned versions above the checkpoint {checkpoint}")
         connection.network.keep_versions(checkpoint)
         route = await connection.cache.locate(start, connection.budget())
-        return SimSubscription(connection, route, start, _end_within(route.region, end), checkpoint)
+        return SimSubscription(connection, route, start, route.region.end_within(end), checkpoint)
 
     async def resolve_expired(self, start: bytes, end: bytes) -> Sequence[FeedLock]:
         """Resolve the expired locks of a range; return the oldest that remain."""
@@ -45,7 +45,7 @@ class SimChangeFeed:
                     has_expired = wire.is_expired(lock.start_ts, lock.ttl_ms, now)
                     if not has_expired or await try_to_resolve(connection, lock, now, budget) > 0:
                         left.append(FeedLock(lock.key, lock.start_ts, lock.primary))
-            start = _end_within(route.region, end)
+            start = route.region.end_within(end)
             if start == end:
                 return sorted(left, key=lambda lock: lock.start_ts)[:_REPORTED_LOCKS]
 
@@ -106,8 +106,3 @@ class SimSubscription:
 
     def _call(self, request: FeedRequest) -> asyncio.Future[Any]:
         return self._connection.call(self.store, request, self._connection.budget())
-
-
-def _end_within(region: wire.Region, end: bytes) -> bytes:
-    """Return ``end``, or the end of the region if that comes first."""
-    return end if region.reaches(end) else region.end

@@ -96,14 +96,10 @@ class SimCluster:
         if zones:
             self.nodes = zones.place(self.nodes)
             network.zone_of |= {node.name: node.zone for node in self.nodes}
+        self.reached = network.reached
         self.meter = SimMeter(network, REPLICAS)
         self.faults = SimFaults(network, [*self._pd, *self._tikv])
         self.pruner = Pruner(network, self.faults, self._pd, self._tikv)
-
-    @property
-    def reached(self) -> Mapping[str, int]:
-        """How often each rare situation, such as a rolled-back merge, has occurred, by its name in ``STATES``."""
-        return self._network.reached
 
     def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine in this cluster's virtual time."""

@@ -63,7 +63,7 @@ class WriteRecord(Struct, frozen=True, gc=False):
     overlapped_rollback: bool = False
 
 
-# (DEFAULT, (key, start_ts), value | None), (LOCK, key, Lock | None) or (WRITE, key, Write). None deletes.
+# (DEFAULT, (key, start_ts), value | None), (LOCK, key, Lock | None) or (WRITE, key, WriteRecord). None deletes.
 Change = tuple[int, Any, Any]
 Batch = tuple[Change, ...]
 

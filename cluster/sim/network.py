@@ -70,7 +70,7 @@ class SimNetwork:
         reached: how often the cluster has reached each of ``cluster.sim.states.STATES``.
         counts: the rows of ``harness.records.reach`` that the stores count.
         deadlocks: the detector that all clients ask.
-        pruned_ts: snapshots below this timestamp may lack versions, see ``pruning``.
+        pruned_ts: snapshots below this timestamp may lack versions, see ``cluster.Pruner``.
         kept_ts: the next round of pruning stays below this timestamp; None: no subscriber has asked for that.
         subscription_ids: numbers the subscriptions to the change feed.
         zones: how far apart the zones are; None without zones.
@@ -175,7 +175,7 @@ class SimNetwork:
             if node.incarnation == incarnation:
                 self.send(dst, src, self._finish, number, response)
 
-        node.run(node.handle, src, request, reply)
+        node.run(node.handle, request, reply)
 
     def _finish(self, number: int, response: Any) -> None:
         call = self._calls.pop(number, None)

@@ -171,7 +171,7 @@ class SimNode:
     def on_kill(self) -> None:
         """Discard memory and unsynced writes."""
 
-    def handle(self, source: str, request: Any, reply: Reply) -> None:
+    def handle(self, request: Any, reply: Reply) -> None:
         """Serve a request. Calls ``reply`` at most once, now or later."""
         raise NotImplementedError
 

@@ -266,8 +266,8 @@ class PdMember(RaftNode):
         self._stream = network.streams("pd", name)
         self._machine = PdMachine()
         self._is_first = members[0] == name
-        self._raft = Raft(self, _GROUP, members, raft_config, self._machine, RaftLog())
-        self._raft.on_role_change = self._role_changed
+        self.raft = Raft(self, _GROUP, members, raft_config, self._machine, RaftLog())
+        self.raft.on_role_change = self._role_changed
         self._oracle = TimestampOracle()
         self._saving = False  # a window is being saved; one at a time
         self._waits = False  # for the end of the lease of the leader before
@@ -294,7 +294,7 @@ class PdMember(RaftNode):
 
     def on_start(self) -> None:
         """Recover from disk."""
-        self._raft.start(campaign=self._is_first and self._raft.log.fresh)
+        self.raft.start(campaign=self._is_first and self.raft.log.fresh)
         self.after(UPDATE_INTERVAL_NS, self._update_oracle)
 
     def on_kill(self) -> None:
@@ -303,27 +303,22 @@ class PdMember(RaftNode):
         self._oracle = TimestampOracle()
         self.disk.lose_unsynced()
         self._machine.lose_unflushed()
-        self._raft.stop()
+        self.raft.stop()
 
     def receive_raft(self, group: str, message: Message) -> None:  # noqa: ARG002
         """Deliver a Raft message."""
-        self._raft.receive(message)
+        self.raft.receive(message)
 
     # Leadership.
 
     @property
     def is_leader(self) -> bool:
         """Whether this member leads and serves timestamps."""
-        leadership = self._raft.leadership
+        leadership = self.raft.leadership
         if leadership is None or not self._oracle.ready:
             return False
         # After a failed transfer the term has no lease any more, but the leader still serves (``_confirmed``).
-        return self._raft.lease_valid() or (self._transfer_term == leadership.term and leadership.transferee is None)
-
-    @property
-    def raft(self) -> Raft:
-        """This member's part of the Raft group."""
-        return self._raft
+        return self.raft.lease_valid() or (self._transfer_term == leadership.term and leadership.transferee is None)
 
     @property
     def safe_point(self) -> int:
@@ -337,17 +332,17 @@ class PdMember(RaftNode):
 
     def transfer_leader(self, target: str | None = None) -> None:
         """Transfer the leadership to ``target``, or to any member that replied lately. Does nothing on a follower."""
-        leadership = self._raft.leadership
+        leadership = self.raft.leadership
         if leadership is None:
             return
         if target is None:
             recent = 2 * self.raft_config.heartbeat_ns
-            available = [peer for peer in self._raft.others if leadership.lease.answered_within(peer, recent)]
+            available = [peer for peer in self.raft.others if leadership.lease.answered_within(peer, recent)]
             if not available:
                 return
             target = self._stream.choice(available)
         self._transfer_term = leadership.term
-        self._raft.transfer_leader(target)
+        self.raft.transfer_leader(target)
 
     def _end_term(self) -> None:
         self._oracle.ready = False
@@ -355,25 +350,25 @@ class PdMember(RaftNode):
 
     def _role_changed(self) -> None:
         self._end_term()
-        if self._raft.is_leader:
+        if self.raft.is_leader:
             self._regions = RegionTable(self._bootstrapped)
             self._open_oracle()
 
     # Requests.
 
-    def handle(self, source: str, request: Any, reply: Reply) -> None:  # noqa: ARG002
+    def handle(self, request: Any, reply: Reply) -> None:
         """Serve a client or a TiKV server."""
         request_type = type(request)
         if request_type is wire.GetTimestamps:
             # No event can come between the check of the lease and the timestamp.
-            if self._oracle.ready and self._raft.lease_valid():
+            if self._oracle.ready and self.raft.lease_valid():
                 last = self._oracle.generate(request.count)
                 if last:
                     reply(wire.Timestamps(last))
                     return
             self._timestamps_later(request, reply, _RETRIES)
-        elif not self._raft.is_leader:
-            reply(wire.PdNotLeader(self._raft.leader))
+        elif not self.raft.is_leader:
+            reply(wire.PdNotLeader(self.raft.leader))
         elif request_type is wire.RegionHeartbeat:
             self._regions.heartbeat(request.region, request.leader, request.term)
             reply(wire.SafePointResult(self._machine.state.safe_point))
@@ -400,7 +395,7 @@ class PdMember(RaftNode):
 
     def _replicate(self, change: object, reply: Reply, answer: Callable[[PdState], object]) -> None:
         """Replicate a change through Raft, then reply with ``answer(state)``, or with ``PdNotLeader`` if that fails."""
-        self._raft.propose(change, lambda done: reply(answer(self._machine.state) if done else wire.PdNotLeader(None)))
+        self.raft.propose(change, lambda done: reply(answer(self._machine.state) if done else wire.PdNotLeader(None)))
 
     # Timestamps.
 
@@ -409,12 +404,12 @@ class PdMember(RaftNode):
 
         Reply ``PdNotLeader`` if this member cannot serve as leader, or no ``retries`` are left.
         """
-        if not self._raft.is_leader or self._waits or not retries:
-            reply(wire.PdNotLeader(None if self._raft.leader == self.name else self._raft.leader))
+        if not self.raft.is_leader or self._waits or not retries:
+            reply(wire.PdNotLeader(None if self.raft.leader == self.name else self.raft.leader))
         elif not self._oracle.ready:
             self.after(UPDATE_INTERVAL_NS, self._timestamps_later, request, reply, retries - 1)
         else:
-            self._raft.read(partial(self._confirmed, request, reply, retries))
+            self.raft.read(partial(self._confirmed, request, reply, retries))
 
     def _confirmed(self, request: wire.GetTimestamps, reply: Reply, retries: int, still_leader: bool) -> None:
         """Serve a request if a quorum has confirmed, after the request arrived, that this member leads."""
@@ -425,25 +420,25 @@ class PdMember(RaftNode):
             self.after(UPDATE_INTERVAL_NS, self._timestamps_later, request, reply, retries - 1)
         else:
             self.network.reached[NO_TIMESTAMP] += 1
-            reply(wire.PdNotLeader(self._raft.leader))
+            reply(wire.PdNotLeader(self.raft.leader))
 
     def _open_oracle(self) -> None:
         """As a new leader, read the persisted upper limit for timestamps, save a higher one, then serve timestamps."""
         self._saving = True
-        self._raft.read(self._read_saved_window)
+        self.raft.read(self._read_saved_window)
 
     def _read_saved_window(self, still_leader: bool) -> None:
         if not still_leader:
             return
-        if self._machine.state.leader in {"", self.name} or self._raft.election.was_asked:
+        if self._machine.state.leader in {"", self.name} or self.raft.election.was_asked:
             self._open_window()
         else:
             self._waits = True
-            self.after(self.takeover_ns, self._take_over, self._raft.term)
+            self.after(self.takeover_ns, self._take_over, self.raft.term)
 
     def _take_over(self, term: int) -> None:
         """Serve in place of the last leader, whose lease has expired."""
-        if self._waits and self._raft.term == term:
+        if self._waits and self.raft.term == term:
             self._waits = False
             self._open_window()
 
@@ -453,7 +448,7 @@ class PdMember(RaftNode):
 
     def _update_oracle(self) -> None:
         self.after(UPDATE_INTERVAL_NS, self._update_oracle)
-        if self._saving or not self._raft.is_leader:
+        if self._saving or not self.raft.is_leader:
             return
         if not self._oracle.ready:
             self._open_oracle()  # a leadership transfer made the first attempt fail
@@ -475,4 +470,4 @@ class PdMember(RaftNode):
             if applied:
                 then(physical_ms, saved_ms)
 
-        self._raft.propose(SaveWindow(saved_ms, self.name), done)
+        self.raft.propose(SaveWindow(saved_ms, self.name), done)

@@ -114,10 +114,8 @@ def _acknowledge(raft: Raft, message: AppendEntries | InstallSnapshot, last: int
 def _reply(  # noqa: PLR0917 (the fields of the reply)
     raft: Raft, message: AppendEntries | InstallSnapshot, accepted: bool, prev_index: int, index: int, log_term: int
 ) -> None:
-    term = raft.log.term
-    seq = message.seq
-    sent = message.sent
-    _send_durably(raft, message.src, AppendReply(raft.me, term, seq, sent, accepted, prev_index, index, log_term))
+    reply = AppendReply(raft.me, raft.log.term, message.seq, message.sent, accepted, prev_index, index, log_term)
+    _send_durably(raft, message.src, reply)
 
 
 def _send_durably(raft: Raft, leader: str, reply: AppendReply | HeartbeatReply) -> None:

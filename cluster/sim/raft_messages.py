@@ -60,7 +60,7 @@ class AppendEntries(_Numbered, frozen=True, gc=False):
 
 
 class AppendReply(_Numbered, frozen=True, gc=False):
-    """Reply to an Append or an InstallSnapshot.
+    """Reply to an AppendEntries or an InstallSnapshot.
 
     If ``accepted``, the follower's log is durable up to ``index``. Otherwise its log does not match the leader's at
     ``prev_index``. Then ``index`` and ``log_term`` name the last entry, up to there, whose term is not above the

@@ -20,6 +20,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.cluster.sim import wire
+from quorumquake.cluster.sim.feed_rows import changes_value
 from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.percolator import READS, evaluate, read_settled
 from quorumquake.cluster.sim.states import NO_READ_INDEX
@@ -87,11 +88,7 @@ class ReplicaReads:
     def _read(self, request: wire.StoreRequest, reply: Reply) -> None:
         """Read the applied data, unless the region has changed since the request arrived."""
         error = self._peer.region_error(request, leads=True)
-        if error is None:
-            answer = evaluate(self._peer.machine.data, request.command).answer
-            reply(wire.ReplicaAnswer("follower", answer))
-        else:
-            reply(error)
+        reply(error or wire.ReplicaAnswer("follower", evaluate(self._peer.machine.data, request.command).answer))
 
     def serve_read_index(self, command: wire.ReadCommand, reply: Reply) -> None:
         """Reply with the log index that a follower must have applied before it serves the read ``command``.
@@ -216,8 +213,7 @@ class Resolver:
             return
         server = self._server
         server.concurrency.raise_max_ts(ts)
-        # Locks of the other kinds cannot change a value.
-        on_disk = [lock.start_ts for lock in peer.machine.data.lock.values() if lock.kind in {"put", "delete"}]
+        on_disk = [lock.start_ts for lock in peer.machine.data.lock.values() if changes_value(lock)]
         resolved = min([ts, *on_disk, *server.concurrency.start_timestamps()])
         index = peer.raft.applied_index
         for name in region.peers:

@@ -66,44 +66,30 @@ class SimSnapshot:
             left = again
         return {key: found[key] for key in keys if key in found}
 
-    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Read at most ``limit`` keys of ``start <= key < end``, in order, one region after another."""
+    async def scan(self, start: bytes, end: bytes, limit: int, *, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        """Read at most ``limit`` keys of ``start <= key < end``, in order or from the end, one region after another."""
         connection = self._connection
+        cache = connection.cache
         budget = connection.budget()
         pairs: list[tuple[bytes, bytes]] = []
-        read_from = _not_stale(self._read_from)
-        at = start
-        while len(pairs) < limit and (end == wire.INFINITY or at < end):
-            route = await connection.cache.locate(at, budget)
+        while len(pairs) < limit and (start < end or (end == wire.INFINITY and not reverse)):
+            route = await (cache.locate_before(end, budget) if reverse else cache.locate(start, budget))
             # The server answers only if its region has exactly these bounds, so the scan skips no key.
-            stop = _earlier(route.region.end, end)
-            command = wire.Scan(at, stop, limit - len(pairs), self.ts)
-            answer = await self._read(route, command, budget, read_from)
+            first, stop = max(route.region.start, start), route.region.end_within(end)
+            command = wire.Scan(first, stop, limit - len(pairs), self.ts, reverse)
+            answer = await self._read(route, command, budget, _not_stale(self._read_from))
             if isinstance(answer, wire.Locked):
                 await resolve_locks(connection, (answer,), budget)
             elif answer is not None:
                 pairs += answer.pairs
                 if stop == wire.INFINITY:
                     break
-                at = stop
+                start, end = (start, first) if reverse else (stop, end)
         return pairs
 
     async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Read the last ``limit`` keys of ``start <= key < end``, the highest first, one region after another."""
-        connection = self._connection
-        budget = connection.budget()
-        pairs: list[tuple[bytes, bytes]] = []
-        while len(pairs) < limit and start < end:
-            route = await connection.cache.locate_before(end, budget)
-            stop = max(route.region.start, start)
-            command = wire.Scan(stop, end, limit - len(pairs), self.ts, reverse=True)
-            answer = await self._read(route, command, budget, _not_stale(self._read_from))
-            if isinstance(answer, wire.Locked):
-                await resolve_locks(connection, (answer,), budget)
-            elif answer is not None:
-                pairs += answer.pairs
-                end = stop
-        return pairs
+        """Read the last ``limit`` keys of ``start <= key < end``, the highest first."""
+        return await self.scan(start, end, limit, reverse=True)
 
     # Who answers.
 
@@ -181,7 +167,3 @@ class SimSnapshot:
 
 def _not_stale(read_from: ReadFrom) -> ReadFrom:
     return "leader" if read_from == "stale" else read_from
-
-
-def _earlier(a: bytes, b: bytes) -> bytes:
-    return min(a, b) if a != wire.INFINITY != b else a or b

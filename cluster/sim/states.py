@@ -1,6 +1,6 @@
 """Rare states of the simulated cluster. It counts them, so that a search can prefer the runs that reach new ones.
 
-``Network.reached`` has the counts. To add a state, add it here, and count it where the cluster reaches it.
+``SimNetwork.reached`` has the counts. To add a state, add it here, and count it where the cluster reaches it.
 """
 
 from typing import Final

@@ -130,7 +130,7 @@ class TikvServer(RaftNode):
 
     # Requests.
 
-    def handle(self, source: str, request: Any, reply: Reply) -> None:  # noqa: ARG002
+    def handle(self, request: Any, reply: Reply) -> None:
         """Serve a client's command, a request of an administrator or a subscriber, or a follower's read index."""
         if isinstance(request, wire.StoreRequest):
             peer = self._peers.get(request.context.region_id)
@@ -138,32 +138,25 @@ class TikvServer(RaftNode):
                 reply(wire.RegionNotFound(request.context.region_id))
             else:
                 peer.execute(request, reply)
-        elif isinstance(request, wire.ReadIndex):
+        elif isinstance(request, wire.ReadIndex | wire.TransferLeader):
             peer = self._peers.get(request.region_id)
             if peer is None:
                 reply(wire.RegionNotFound(request.region_id))
-            else:
+            elif isinstance(request, wire.ReadIndex):
                 peer.replica_reads.serve_read_index(request.command, reply)
+            elif peer.raft.is_leader:
+                peer.raft.transfer_leader(request.target)
+                reply(wire.Done())
+            else:
+                reply(wire.NotLeader(request.region_id, peer.raft.leader))
         elif isinstance(request, wire.SplitRegion):
             self._split(request, reply)
-        elif isinstance(request, wire.TransferLeader):
-            self._transfer(request, reply)
         elif isinstance(request, wire.MergeRegion):
             self.merges.prepare(request, reply)
         elif isinstance(request, FeedRequest):
             self._feeds.handle(request, reply)
         else:
             raise TypeError(f"{self.name} does not serve {request!r}")
-
-    def _transfer(self, request: wire.TransferLeader, reply: Reply) -> None:
-        peer = self._peers.get(request.region_id)
-        if peer is None:
-            reply(wire.RegionNotFound(request.region_id))
-        elif not peer.raft.is_leader:
-            reply(wire.NotLeader(request.region_id, peer.raft.leader))
-        else:
-            peer.raft.transfer_leader(request.target)
-            reply(wire.Done())
 
     # Splits.
 

@@ -54,6 +54,10 @@ class Region(Struct, frozen=True):
         """Return whether the key is in the range."""
         return self.start <= key and (self.end == INFINITY or key < self.end)
 
+    def end_within(self, end: bytes) -> bytes:
+        """Return ``end``, or the end of the region if that comes first."""
+        return end if self.reaches(end) else self.end
+
     def overlaps(self, other: Region) -> bool:
         """Return whether the two ranges have a key in common."""
         return self.contains(other.start) or other.contains(self.start)
@@ -504,7 +508,7 @@ class RegionInfo(Struct, frozen=True):
 
 
 class RegionHeartbeat(Struct, frozen=True):
-    """Tell PD who leads a region, in which Raft term. Answer: SafePoint | PdNotLeader."""
+    """Tell PD who leads a region, in which Raft term. Answer: SafePointResult | PdNotLeader."""
 
     region: Region
     leader: str
@@ -524,13 +528,13 @@ class SplitId(Struct, frozen=True):
 
 
 class RaiseSafePoint(Struct, frozen=True):
-    """Let the servers remove what no snapshot at or after ``ts`` shows. Answer: SafePoint | PdNotLeader."""
+    """Let servers remove what no snapshot at or after ``ts`` shows. Answer: SafePointResult | PdNotLeader."""
 
     ts: int
 
 
 class HoldGarbage(Struct, frozen=True):
-    """Set a service safe point for so long. Answer: SafePoint with the lowest of all services | PdNotLeader."""
+    """Set a service safe point for so long. Answer: SafePointResult, the lowest of all services | PdNotLeader."""
 
     service: str
     ts: int

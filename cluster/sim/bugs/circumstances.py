@@ -25,11 +25,7 @@ _STATEMENT_NS: Final = 100 * MILLISECOND
 
 
 def shorten_locks(right: Callable[[PessimisticLocks], int], locks: PessimisticLocks) -> int:
-    """Return ``COMMIT_TTL_MS`` as a shorter lifetime for pessimistic locks, in ms. Ignores both arguments.
-
-    This replaces the original method ``right``, with whose lifetime an operation ends before its locks expire.
-    """
-    del right, locks
+    """Shorten the lifetime of pessimistic locks, because an operation ends before the usual one has passed."""
     return COMMIT_TTL_MS
 
 

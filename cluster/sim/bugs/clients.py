@@ -77,6 +77,5 @@ ASYNC_LOCKS_STAY.replaces(Committer, "_commit_secondaries")(circumstances.die_af
 @ASYNC_LOCKS_STAY.replaces(client_locks, "_finish_async_commit")
 async def _wait_for_the_dead(right: Callable[..., Any], _: Any, lock: wire.Locked, *about: Any) -> wire.TxnStatus:
     """Report the lock's transaction as alive for another second, without asking its primary key."""
-    del right
     _, now, _ = about
     return wire.TxnStatus(ttl_ms=wire.physical_ms(now) - wire.physical_ms(lock.start_ts) + 1000)

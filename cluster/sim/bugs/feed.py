@@ -75,7 +75,6 @@ FEED_DEPOSED_LEADER: Final = Bug(
 
 @FEED_DEPOSED_LEADER.replaces(RegionFeed, "_confirm")
 def _assume_leadership(right: Callable[..., None], region: RegionFeed, ts: int) -> None:
-    del right
     region._advance(ts, leads=True)
 
 

@@ -22,7 +22,6 @@ TSO_FALLBACK: Final = Bug(
 
 @TSO_FALLBACK.replaces(pd, "first_physical")
 def _ignore_the_saved_window(right: Callable[[int, int], int], wall_ms: int, saved_ms: int) -> int:
-    del saved_ms
     return right(wall_ms, 0)
 
 
@@ -58,14 +57,12 @@ TSO_WITHOUT_LEASE: Final = Bug(
 
 
 @TSO_WITHOUT_LEASE.replaces(PdMember, "handle")
-def _serve_without_lease(
-    right: Callable[[PdMember, str, Any, Reply], None], member: PdMember, source: str, request: Any, reply: Reply
-) -> None:
+def _serve_without_lease(right: Callable[..., None], member: PdMember, request: Any, reply: Reply) -> None:
     serves = isinstance(request, wire.GetTimestamps) and member._oracle.ready
     if serves and (last := member._oracle.generate(request.count)):
         reply(wire.Timestamps(last))
     else:
-        right(member, source, request, reply)
+        right(member, request, reply)
 
 
 @TSO_WITHOUT_LEASE.replaces(Leadership, "_check_quorum")

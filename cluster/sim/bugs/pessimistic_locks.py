@@ -1,6 +1,7 @@
 """Planted bugs of pessimistic locks: locks that are granted too easily, and keys that are not locked."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -22,21 +23,25 @@ LOCKED_DESPITE_CONFLICT: Final = Bug(
 )
 
 
-@LOCKED_DESPITE_CONFLICT.replaces(percolator, "_lock_key")
-def _lock_with_conflict(
-    right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.PessimisticLock, key: bytes
+def _lock_despite_commit(
+    right: Callable[..., Any],
+    mvcc: Mvcc,
+    changes: list[Change],
+    command: wire.PessimisticLock,
+    key: bytes,
+    *,
+    own: bool,
 ) -> Any:
+    """Grant a lock despite a conflict: with the transaction's ``own`` commit, or else with that of another one."""
     error = right(mvcc, changes, command, key)
-    if type(error) is not wire.WriteConflictAnswer or error.conflict_start_ts == command.start_ts:
+    if type(error) is not wire.WriteConflictAnswer or (error.conflict_start_ts == command.start_ts) != own:
         return error
-    _lock(changes, command, key, error.conflict_commit_ts)
+    lock = Lock("pessimistic", command.primary, command.start_ts, command.ttl_ms, error.conflict_commit_ts)
+    changes.append((LOCK, key, lock))
     return None
 
 
-def _lock(changes: list[Change], command: wire.PessimisticLock, key: bytes, for_update_ts: int) -> None:
-    lock = Lock("pessimistic", command.primary, command.start_ts, command.ttl_ms, for_update_ts)
-    changes.append((LOCK, key, lock))
-
+LOCKED_DESPITE_CONFLICT.replaces(percolator, "_lock_key")(partial(_lock_despite_commit, own=False))
 
 LOCKED_AFTER_COMMIT: Final = Bug(
     "locked-after-commit",
@@ -49,18 +54,7 @@ LOCKED_AFTER_COMMIT: Final = Bug(
 
 
 LOCKED_AFTER_COMMIT.replaces(Committer, "_commit_secondaries")(circumstances.lock_late)
-
-
-@LOCKED_AFTER_COMMIT.replaces(percolator, "_lock_key")
-def _lock_again(
-    right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.PessimisticLock, key: bytes
-) -> Any:
-    error = right(mvcc, changes, command, key)
-    if type(error) is not wire.WriteConflictAnswer or error.conflict_start_ts != command.start_ts:
-        return error
-    _lock(changes, command, key, error.conflict_commit_ts)
-    return None
-
+LOCKED_AFTER_COMMIT.replaces(percolator, "_lock_key")(partial(_lock_despite_commit, own=True))
 
 OLD_PRIMARY_ASKED: Final = Bug(
     "old-primary-asked",
@@ -78,7 +72,6 @@ OLD_PRIMARY_ASKED.replaces(client_locks, "_txn_status")(circumstances.check_late
 
 @OLD_PRIMARY_ASKED.replaces(percolator, "_is_primary")
 def _do_not_check(right: Callable[..., bool], lock: Lock, key: bytes) -> bool:
-    del right, lock, key
     return True
 
 

@@ -79,14 +79,12 @@ _BACKGROUND_SYNC_NS: Final = 5 * SECOND
 @UNSYNCED_LOG.replaces(Raft, "entries_written")
 @in_tikv
 def _acknowledge_at_once(right: Callable[..., None], raft: Raft, then: Callable[[], object]) -> None:
-    del right, raft
     then()
 
 
 @UNSYNCED_LOG.replaces(Raft, "stable")
 @in_tikv
 def _last_entry_in_memory(right: Callable[..., int], raft: Raft) -> int:
-    del right
     return raft.log.last_index
 
 
@@ -113,7 +111,6 @@ MINORITY_LEADER: Final = Bug(
 @MINORITY_LEADER.replaces(Leadership, "_counted")
 @in_tikv
 def _count_only_who_answers(right: Callable[..., Any], leadership: Leadership) -> list[Progress]:
-    del right
     recent = 2 * leadership._raft.config.heartbeat_ns
     return [
         progress for peer, progress in leadership._progress.items() if leadership.lease.answered_within(peer, recent)

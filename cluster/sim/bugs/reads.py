@@ -29,7 +29,6 @@ READ_SKIPS_LOCK: Final = Bug(
 
 @READ_SKIPS_LOCK.replaces(percolator, "blocks")
 def _never_block(right: Callable[..., bool], lock: Lock, ts: int) -> bool:
-    del right, lock, ts
     return False
 
 
@@ -86,7 +85,7 @@ READ_INDEX_SKIPS_LOCKS: Final = Bug(
 
 @READ_INDEX_SKIPS_LOCKS.replaces(ReplicaReads, "_memory_lock")
 def _check_no_memory_lock(right: Callable[..., Any], reads: ReplicaReads, command: wire.ReadCommand) -> None:
-    del right, reads, command
+    return None
 
 
 READ_INDEX_KEEPS_MAX_TS: Final = Bug(
@@ -133,7 +132,6 @@ def _ask_for_the_first_read(
 def _serve_all_reads(
     right: Callable[..., None], reads: ReplicaReads, request: wire.StoreRequest, reply: Reply, answer: Any
 ) -> None:
-    del request, reply
     for waiting in _waiting.pop(reads):
         right(reads, *waiting, answer)
 
@@ -180,5 +178,4 @@ SAFE_TS_BEFORE_DATA: Final = Bug(
 def _use_every_known_timestamp(
     right: Callable[..., bool], resolved: ResolvedTs, ts: int, version: int, applied: int
 ) -> bool:
-    del applied
     return right(resolved, ts, version, 2**63)

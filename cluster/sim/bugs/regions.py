@@ -38,15 +38,13 @@ def _keep_the_lease(right: Callable[..., None], server: TikvServer, region_id: i
 
 
 @LEASE_AFTER_MERGE.replaces(TikvServer, "handle")
-def _read_by_the_old_lease(
-    right: Callable[..., None], server: TikvServer, source: str, request: Any, reply: Reply
-) -> None:
+def _read_by_the_old_lease(right: Callable[..., None], server: TikvServer, request: Any, reply: Reply) -> None:
     if isinstance(request, wire.StoreRequest) and isinstance(request.command, READS):
         incarnation, end, data = _old_leases.get(server, {}).get(request.context.region_id, (0, 0, Mvcc()))
         if incarnation == server.incarnation and server.monotonic() < end:
             reply(evaluate(data, request.command).answer)
             return
-    right(server, source, request, reply)
+    right(server, request, reply)
 
 
 READ_AFTER_SPLIT: Final = Bug(
@@ -64,7 +62,6 @@ READ_AFTER_SPLIT: Final = Bug(
 def _read_whatever_is_left(
     right: Callable[..., None], reads: ReplicaReads, request: wire.StoreRequest, reply: Reply
 ) -> None:
-    del right
     answer: Any = evaluate(reads._peer.machine.data, request.command).answer
     reply(wire.ReplicaAnswer("follower", answer))
 
@@ -96,11 +93,9 @@ READ_FROM_DESTROYED: Final = Bug(
 
 
 @READ_FROM_DESTROYED.replaces(TikvServer, "handle")
-def _read_the_deleted_data(
-    right: Callable[..., None], server: TikvServer, source: str, request: Any, reply: Reply
-) -> None:
+def _read_the_deleted_data(right: Callable[..., None], server: TikvServer, request: Any, reply: Reply) -> None:
     follower_read = isinstance(request, wire.StoreRequest) and request.read_from == "follower"
     if follower_read and request.context.region_id in server.merges.removed:
         reply(wire.ReplicaAnswer("follower", evaluate(Mvcc(), request.command).answer))
     else:
-        right(server, source, request, reply)
+        right(server, request, reply)

@@ -103,13 +103,13 @@ async def test_a_late_one_phase_commit_stays_above_the_resolved_timestamp(cluste
 async def test_a_split_and_a_merge_end_the_subscriptions(cluster):
     store, whole = await follow(cluster)
     server = cluster._network.node(whole.store)
-    server.handle("test", wire.SplitRegion(b"c"), lambda _: None)
+    server.handle(wire.SplitRegion(b"c"), lambda _: None)
     assert (await listen(cluster, whole))[2] == "epoch-not-match"
     whole.close()
     await later(cluster, 3 * SECOND)
     left, right = [await store.subscribe(start, b"g", 0) for start in (b"a", b"c")]
     assert [(await listen(cluster, each))[0] for each in (left, right)] == [[INITIALIZED]] * 2
-    server.handle("test", wire.MergeRegion(right.region, server.region(left.region)), lambda _: None)
+    server.handle(wire.MergeRegion(right.region, server.region(left.region)), lambda _: None)
     assert [(await listen(cluster, each))[2] for each in (left, right)] == ["epoch-not-match"] * 2
 
 

@@ -143,10 +143,10 @@ def test_a_merging_region_serves_nothing(world):
 def test_a_write_that_the_log_places_after_the_merge_began_is_discarded(world):
     late, prepared = [], []
     store = world.stores["kv1"]
-    store.handle("client", request(world, RIGHT, LEFT), prepared.append)
+    store.handle(request(world, RIGHT, LEFT), prepared.append)
     prewrite = wire.Prewrite((wire.Mutation("put", RIGHT, b"3"),), RIGHT, 1000, 3000)
     context = wire.RegionContext(101, world.region(RIGHT).epoch)
-    store.handle("client", wire.StoreRequest(context, prewrite), late.append)
+    store.handle(wire.StoreRequest(context, prewrite), late.append)
     world.run(100 * MILLISECOND)
     assert prepared == [wire.Done()]
     assert isinstance(late[0], wire.EpochNotMatch | wire.StaleCommand)
@@ -173,7 +173,7 @@ def test_two_regions_that_merge_into_each_other_both_roll_back():
     world = split_world(("kv1", "kv1"))
     store, requests = world.stores["kv1"], [request(world, LEFT, RIGHT), request(world, RIGHT, LEFT)]
     for item in requests:
-        store.handle("client", item, lambda _: None)
+        store.handle(item, lambda _: None)
     world.run(5 * SECOND)
     assert [world.region(key).epoch.version for key in (LEFT, RIGHT)] == [4, 4]
     assert (world.get(LEFT), world.get(RIGHT)) == (b"1", b"2")

@@ -29,7 +29,7 @@ class FakePd(SimNode):
         self.heartbeats = []
         self.last = 100
 
-    def handle(self, source, request, reply):
+    def handle(self, request, reply):
         if self.name != self.leader:
             reply(wire.PdNotLeader(self.leader))
         elif isinstance(request, wire.AskSplit):
@@ -252,7 +252,7 @@ def test_a_write_that_the_log_places_after_a_split_is_discarded(world):
     split, late = [], []
     store.peer(1).change(SplitEntry(1, b"m", 101), split.append)
     prewrite = wire.Prewrite((wire.Mutation("put", b"z", b"1"),), b"z", 10, 3000)
-    store.handle("client", wire.StoreRequest(context, prewrite), late.append)
+    store.handle(wire.StoreRequest(context, prewrite), late.append)
     assert late == []  # evaluated and proposed
     world.run(100 * MILLISECOND)
     assert split == [wire.Done()]
