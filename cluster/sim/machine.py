@@ -87,7 +87,7 @@ def simulated_machines() -> Iterator[None]:
         stack.callback(_replace_everywhere, {new: old for old, new in functions.items()})
         for owner, name, what, instead in _REFUSED:
             stack.callback(setattr, owner, name, getattr(owner, name))
-            setattr(owner, name, _refusal(getattr(owner, name), what, instead))
+            setattr(owner, name, _replacement(getattr(owner, name), _refusal(what, instead)))
         try:
             yield
         finally:
@@ -99,20 +99,16 @@ def _wall_ns() -> int:
     return machine.wall_ns() if machine else time_machine.escape_hatch.time.time_ns()
 
 
-def _replacement(real: Callable[..., Any], read: Callable[..., Any]) -> Callable[..., Any]:
-    def call(*args: Any) -> Any:
-        machine = MACHINE.get()
-        return read(machine, *args) if machine else real(*args)
-
-    return call
-
-
-def _refusal(real: Callable[..., Any], what: str, instead: str) -> Callable[..., Any]:
+def _replacement(real: Callable[..., Any], simulated: Callable[..., Any]) -> Callable[..., Any]:
     def call(*args: Any, **options: Any) -> Any:
         machine = MACHINE.get()
-        return machine.refuse(what, instead) if machine else real(*args, **options)
+        return simulated(machine, *args, **options) if machine else real(*args, **options)
 
     return call
+
+
+def _refusal(what: str, instead: str) -> Callable[..., NoReturn]:
+    return lambda machine, *_args, **_options: machine.refuse(what, instead)
 
 
 _FUNCTIONS: Final[tuple[tuple[Any, str, Callable[..., Any]], ...]] = (
@@ -121,7 +117,7 @@ _FUNCTIONS: Final[tuple[tuple[Any, str, Callable[..., Any]], ...]] = (
     (time, "monotonic", lambda machine: machine.monotonic_ns() / SECOND),
     (time, "perf_counter", lambda machine: machine.monotonic_ns() / SECOND),
     (os, "urandom", ServiceMachine.random_bytes),  # also of uuid4 and secrets
-    (time, "sleep", lambda machine, _: machine.refuse("calls time.sleep", "use asyncio.sleep")),
+    (time, "sleep", _refusal("calls time.sleep", "use asyncio.sleep")),
 )
 _ASYNC: Final = "FastAPI runs handlers, dependencies and background tasks in threads unless they are `async def`"
 _REFUSED: Final = (

@@ -10,6 +10,7 @@ log again.
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Container
+from copy import copy
 from operator import attrgetter
 from typing import Any, Final, Literal
 
@@ -152,6 +153,12 @@ class Mvcc:
         keys = self._keys
         first = bisect_left(keys, start)
         return keys[first:] if end == wire.INFINITY else keys[first : bisect_left(keys, end, first)]
+
+    def without_locks(self) -> Mvcc:
+        """Return a view for stale reads, at whose timestamps no lock can become a commit any more."""
+        view = copy(self)
+        view.lock = {}
+        return view
 
     # Changing.
 

@@ -6,7 +6,6 @@ code follows TiKV's ``src/storage/txn``.
 """
 
 from collections.abc import Callable
-from itertools import islice
 from typing import Any, Final
 
 from msgspec import Struct
@@ -90,24 +89,6 @@ def _read(mvcc: Mvcc, keys: list[bytes], ts: int, limit: int) -> Evaluation:
         if value is not None:
             pairs.append((key, value))
     return Evaluation(wire.PairsResult(tuple(pairs)))
-
-
-def read_settled(mvcc: Mvcc, command: wire.ReadCommand) -> object:
-    """Read at a timestamp at or below which no transaction can commit any more, so that locks do not matter."""
-    ts = command.ts
-    try:
-        if isinstance(command, wire.Get):
-            return wire.GetResult(mvcc.value(command.key, ts))
-        if isinstance(command, wire.BatchGet):
-            keys = sorted(command.keys)
-            limit = len(command.keys)
-        else:
-            keys = mvcc.keys(command.start, command.end)
-            limit = command.limit
-        found = ((key, value) for key in keys if (value := mvcc.value(key, ts)) is not None)
-        return wire.PairsResult(tuple(islice(found, limit)))
-    except MissingValue as missing:
-        return missing.error
 
 
 # Pessimistic locks, taken while the transaction runs (``acquire_pessimistic_lock.rs``). A client that meets another

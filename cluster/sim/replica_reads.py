@@ -22,7 +22,7 @@ from typing import Any, Final
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.feed_rows import changes_value
 from quorumquake.cluster.sim.node import Reply
-from quorumquake.cluster.sim.percolator import READS, evaluate, read_settled
+from quorumquake.cluster.sim.percolator import READS, evaluate
 from quorumquake.cluster.sim.states import NO_READ_INDEX
 from quorumquake.harness.core.time import SECOND
 lazy from quorumquake.cluster.sim.peer import Peer
@@ -120,7 +120,7 @@ class ReplicaReads:
         command = request.command
         assert isinstance(command, READS)
         if self.resolved.reached(command.ts, request.context.epoch.version, peer.raft.applied_index):
-            reply(wire.ReplicaAnswer("stale", read_settled(peer.machine.data, command)))
+            reply(wire.ReplicaAnswer("stale", evaluate(peer.machine.data.without_locks(), command).answer))
             return
         self._server.resolver.request(peer)
         if peer.raft.is_leader and peer.raft.lease_valid():
