@@ -163,10 +163,6 @@ class Append(InEpochs):
 
         return time_limit(deferred(reads), FINAL_NS)
 
-    def final_operations(self) -> list[tuple[str, list[MicroOp]]]:
-        """Return the reads of every list, for the time after all faults."""
-        return [("read", value) for value in self.closing_reads()]
-
     def closing_reads(self) -> list[Any]:
         """Return read-only transactions, as lists of ``["r", key, None]``, for all keys of this part of the run."""
         chunks = (self._keys[start : start + FINAL_KEYS] for start in range(0, len(self._keys), FINAL_KEYS))

@@ -93,7 +93,7 @@ def find_misplaced(history: History) -> Iterator[Finding]:
     """Find regions that lacked a replica in a zone after PD had satisfied the rules for the first time.
 
     While a replica moves within its zone, the zone has two. PD may return outdated data after a change of its leader,
-    so a region counts only if its epoch (version) has grown since. Raise Undecided if the rules were never satisfied.
+    so a region counts only if its epoch (version) has grown since. Raise Suspected if the rules were never satisfied.
     """
     first: list[Placed] = []
     reported: set[tuple[int, tuple[int, int]]] = set()

@@ -78,10 +78,6 @@ class Register(InEpochs):
         """Return a checker that checks the registers' history while the run is still going on."""
         return StreamingRegisters(block=256)
 
-    def final_operations(self) -> list[tuple[str, Any]]:
-        """Return a read of each register, for the time after all faults."""
-        return [("read", value) for value in self.closing_reads()]
-
     def closing_reads(self) -> list[Any]:
         """Return the read arguments ``[key, None]`` for each register, for the end of a part of a long run."""
         return [[key, None] for key in self._keys]

@@ -14,7 +14,12 @@ from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.feature import CheckCase
-from quorumquake.harness.other_systems.sql_checks import LevelChecks, has_tikv_transactions, tests_the_level
+from quorumquake.harness.other_systems.sql_checks import (
+    amend_results,
+    has_tikv_transactions,
+    level_checkers,
+    tests_the_level,
+)
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.tested_system import SystemUnderTest
 from quorumquake.workloads.parts.registry import is_built_in, judges_only_timestamps, traits_of
@@ -58,10 +63,10 @@ class SqlDatabase(SystemUnderTest):
         return ""
 
     def checkers(self, spec: RunSpec, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        return LevelChecks(spec).checkers(checkers, case)
+        return level_checkers(spec, checkers, case)
 
     def amend(self, spec: RunSpec, results: Results, case: CheckCase) -> Results:
-        return LevelChecks(spec).amend(results, case)
+        return amend_results(spec, results, case)
 
 
 def _choose_session(options: RunOptions, workload: Workload) -> Session:

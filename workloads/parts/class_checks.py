@@ -129,7 +129,7 @@ def _takes(method: Callable[..., Any], arguments: int) -> bool:
 
 # What methods return.
 
-_CARRY_OUT: Final = ("client", "client_of", "perform", "transact")  # who replaces one decides what operations mean
+_CARRY_OUT: Final = ("client", "client_of", "perform", "transact")  # an override may interpret operations itself
 
 
 def check_operation(workload: Any, source: str, drawn: Any) -> tuple[str, Any]:

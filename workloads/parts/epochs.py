@@ -24,6 +24,10 @@ class InEpochs(TxnWorkload):
     def closing_reads(self) -> list[Any]:
         """Return the values of reads that together return every key which this epoch has used."""
 
+    def final_operations(self) -> list[tuple[str, Any]]:
+        """Return the closing reads, for the time after all faults."""
+        return [("read", value) for value in self.closing_reads()]
+
     def set_up(self) -> Any:
         """Return the value of the operation that writes an epoch's initial data; by default None: there is none."""
         return None

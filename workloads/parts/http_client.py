@@ -118,16 +118,10 @@ class HttpClient:
     async def _transfer(self, value: dict[str, Any]) -> Result:
         """Transfer money; while the outcome is unknown, send the same key again.
 
-        The key is the idempotency key. Return the type, the value and the error of the completion.
+        The key is the idempotency key. With ``forged`` in the value, the request has those forged credentials.
         """
-        return await self._pay(value, self._service.headers)
-
-    async def _forged(self, value: dict[str, Any]) -> Result:
-        """Try a transfer with forged credentials; return the type, the value and the error of the completion."""
-        return await self._pay(value, self._service.forged[value["forged"]])
-
-    async def _pay(self, value: dict[str, Any], headers: Mapping[str, str]) -> Result:
         transfer = self._service.transfer
+        headers = self._service.forged[value["forged"]] if "forged" in value else self._service.headers
         request = transfer.fill(value, headers)
         left = self._service.attempts if transfer.uses("key") else 1
         may_have_happened = False
@@ -154,6 +148,8 @@ class HttpClient:
             if not left or RETRY_S * tries >= self._left_s():
                 return INFO if may_have_happened else FAIL, value, word
             await self._pause(RETRY_S * tries)
+
+    _forged = _transfer  # ``invoke`` finds each method by the name of its operation
 
     async def _follow(self, value: Mapping[str, Any], answer: Response) -> Result:
         """Ask for the outcome of an accepted transfer until it is known, or until the operation has taken too long.

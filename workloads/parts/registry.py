@@ -220,7 +220,7 @@ def _installed(name: str) -> type[Workload] | None:
 def _by_path(path: str) -> type[Workload]:
     module_name, _, class_name = path.partition(":")
     found = PathFinder.find_spec(module_name.partition(".")[0])
-    if not (found and found.origin):  # the current folder may be that of somebody's run
+    if not (found and found.origin):  # the current folder may be that of another user's run
         _add_to_path(str(Path.cwd()))
     module = _import(path, lambda: importlib.import_module(module_name))
     if not hasattr(module, class_name):
