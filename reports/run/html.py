@@ -126,8 +126,14 @@ def render_report(
     story = build_story(folder, results, history)
     has_span = not isinstance(history, LongHistory) and history.n  # the page of an epoch shows only its own time
     series = read_series(folder, *(history.time[[0, -1]].tolist() if has_span else ()))
-    body = body_of(Run(results, history, spec, seen, story, series, leaders, logs, folder))
-    sections = added_sections(results, folder, seen) if folder else []
+    log_links = logs.links(page or folder.report) if logs and folder else {}
+    return _render(Run(results, history, spec, seen, story, series, leaders, logs, folder), facts or {}, log_links)
+
+
+def _render(run: Run, facts: Mapping[str, str], log_links: Mapping[str, str]) -> str:
+    results, spec, seen, story = run.results, run.spec, run.seen, run.story
+    body = body_of(run)
+    sections = added_sections(results, run.folder, seen) if run.folder else []
     bugs = recognitions_in(results)
     story_leads = leads(story, results)
     results = beside_story(results, story)
@@ -139,7 +145,7 @@ def render_report(
         subject=f"{results.workload} workload" if results.workload else f"{results.kind} history",
         write=partial(blocks_html, bugs=bugs),
         state=verdict_html,
-        facts=facts or {},
+        facts=facts,
         spec=spec,
         results=results,
         seen=seen,
@@ -148,13 +154,13 @@ def render_report(
         story_leads=story_leads,
         anchors={section.anchor for section in sections},
         write_outage=untabled_outage(results),
-        opening=[*notes, *series_notes(series), *_totals(results, seen, body["length_ns"])],
+        opening=[*notes, *series_notes(run.series), *_totals(results, seen, body["length_ns"])],
         doubted=doubted_in(results) if results.valid == "unknown" else [],
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         open_sections=[*(section for section in sections if section.fold == "open"), *own_report_sections(bugs)],
         other_sections=[section for section in sections if section.fold != "open"],
         probes=probe_sentences(results),
-        log_links=logs.links(page or folder.report) if logs and folder else {},
+        log_links=log_links,
         is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
         options=applied_settings(spec),
         command=applied_command(spec),
