@@ -19,7 +19,8 @@
 //	relay, transcript                     a proxy between the stores; the record of their Raft messages
 //	fuzz, steps                           carry out programs; each finding gets a copy of steps
 //	single                                sends single requests; each such finding gets a copy
-//	access, forward, rpc, packed, recent  helpers that several packages share
+//	access, forward, rpc                  shared: connections, gRPC's frames, the meaning of requests
+//	packed, recent, waiting               shared: msgpack, a map of bounded size, waits that end with a context
 package main
 
 import (

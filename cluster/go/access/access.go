@@ -2,6 +2,7 @@
 package access
 
 import (
+	"errors"
 	"math"
 	"time"
 
@@ -49,6 +50,17 @@ func (a Settings) RawOptions() []rawkv.ClientOpt {
 // CodecOf returns the codec that knows the keyspace of a connection.
 func CodecOf(kv *txnkv.Client) tikv.Codec {
 	return kv.GetPDClient().(*tikv.CodecPDClient).GetCodec()
+}
+
+// LeaderOfPD returns the connection of a client to PD's leader. Without one, it lets the client look for the leader.
+func LeaderOfPD(kv *txnkv.Client) (*grpc.ClientConn, error) {
+	discovery := kv.GetPDClient().GetServiceDiscovery()
+	conn := discovery.GetServingEndpointClientConn()
+	if conn == nil {
+		discovery.ScheduleCheckMemberChanged()
+		return nil, errors.New("PD has no known leader")
+	}
+	return conn, nil
 }
 
 const connectLimit = 5 * time.Second // a store that is paused or cut off never refuses a connection

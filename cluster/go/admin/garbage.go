@@ -4,6 +4,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -137,12 +138,10 @@ func Compact(ctx context.Context, kv *txnkv.Client, r *protocol.Request, answer 
 	if err != nil {
 		return err
 	}
+	stores = slices.DeleteFunc(stores, func(store *metapb.Store) bool { return store.State == metapb.StoreState_Tombstone })
 	failures := make([]error, len(stores))
 	var all sync.WaitGroup
 	for i, store := range stores {
-		if store.State == metapb.StoreState_Tombstone {
-			continue
-		}
 		all.Go(func() { failures[i] = compactStore(ctx, store.Address, end) })
 	}
 	all.Wait()
@@ -153,7 +152,7 @@ func Compact(ctx context.Context, kv *txnkv.Client, r *protocol.Request, answer 
 			return &protocol.Refused{Cause: err}
 		case failures[i] != nil:
 			err = fmt.Errorf("the store at %s did not compact: %w", store.Address, failures[i])
-		case store.State != metapb.StoreState_Tombstone:
+		default:
 			answer.Count++
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/txnlock"
 
 	"quorumquake.invalid/client-go/protocol"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 const locksPerScan = 256
@@ -30,10 +31,8 @@ func ResolveLocks(ctx context.Context, kv *txnkv.Client, r *protocol.Request, an
 		if _, err = kv.GetLockResolver().ResolveLocks(backoff, 0, locks); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err = waiting.Sleep(ctx, 200*time.Millisecond); err != nil {
+			return err
 		}
 	}
 }

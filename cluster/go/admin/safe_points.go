@@ -48,15 +48,13 @@ func HoldGarbage(ctx context.Context, kv *txnkv.Client, r *protocol.Request, ans
 // HighestSafePoint returns the highest of three: the safe points of the cluster and of the keyspace, and the one that
 // TiDB announces before it collects. PD's client can read the first two only by an update, so this calls PD itself.
 func HighestSafePoint(ctx context.Context, kv *txnkv.Client, _ *protocol.Request, answer *protocol.Reply) error {
-	discovery := kv.GetPDClient().GetServiceDiscovery()
-	conn := discovery.GetServingEndpointClientConn()
-	if conn == nil {
-		discovery.ScheduleCheckMemberChanged()
-		return errors.New("PD has no known leader")
+	conn, err := access.LeaderOfPD(kv)
+	if err != nil {
+		return err
 	}
 	collected, err := collectedUpTo(ctx, kv, pdpb.NewPDClient(conn))
 	if err != nil {
-		discovery.ScheduleCheckMemberChanged()
+		kv.GetPDClient().GetServiceDiscovery().ScheduleCheckMemberChanged()
 		return err
 	}
 	saved, err := kv.GetSafePointKV().Get(tikv.GcSavedSafePoint)

@@ -32,7 +32,7 @@ type Ledger struct {
 	mu          sync.Mutex
 	now         moment
 	linger      time.Duration // how long a transaction may send after its end
-	records     recent.Map[*record]
+	records     recent.Map[uint64, *record]
 	forgottenTS uint64  // the highest timestamp of a forgotten record
 	forgottenAt moment  // the last use of a forgotten record
 	raw         *record // of all raw calls
@@ -44,8 +44,8 @@ type Ledger struct {
 
 // NewLedger returns an empty ledger.
 func NewLedger() *Ledger {
-	l := &Ledger{records: recent.Map[*record]{Size: keptRecords}, raw: &record{}}
-	l.pd = pdFacts{granted: recent.Map[moment]{Size: keptTimestamps}, waiting: map[*PDCall]bool{}}
+	l := &Ledger{records: recent.Map[uint64, *record]{Size: keptRecords}, raw: &record{}}
+	l.pd = pdFacts{granted: recent.Map[uint64, moment]{Size: keptTimestamps}, waiting: map[*PDCall]bool{}}
 	return l
 }
 

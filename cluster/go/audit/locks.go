@@ -88,24 +88,9 @@ type obstacle struct {
 	times int // that it was met after it had expired
 }
 
-func keyErrors(resp *tikvrpc.Response) (failures []*kvrpcpb.KeyError) {
-	if a, ok := resp.Resp.(interface{ GetErrors() []*kvrpcpb.KeyError }); ok {
-		return a.GetErrors()
-	}
-	if a, ok := resp.Resp.(interface{ GetError() *kvrpcpb.KeyError }); ok {
-		failures = append(failures, a.GetError())
-	}
-	if a, ok := resp.Resp.(interface{ GetPairs() []*kvrpcpb.KvPair }); ok {
-		for _, pair := range a.GetPairs() {
-			failures = append(failures, pair.Error)
-		}
-	}
-	return slices.DeleteFunc(failures, func(failure *kvrpcpb.KeyError) bool { return failure == nil })
-}
-
 // noteObstacles notes the locks in an answer, and the driver's progress in resolving them.
 func (l *Ledger) noteObstacles(t *record, req *tikvrpc.Request, resp *tikvrpc.Response) {
-	failures := keyErrors(resp)
+	failures := rpc.KeyErrors(resp)
 	for _, failure := range failures {
 		if failure.Locked != nil {
 			l.meet(t, failure.Locked)

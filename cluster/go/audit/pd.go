@@ -11,8 +11,8 @@ const keptTimestamps = 100_000 // at least
 
 // pdFacts is what the tap has seen of PD.
 type pdFacts struct {
-	granted   recent.Map[moment] // when each timestamp went to the driver
-	droppedAt moment             // of the newest forgotten timestamp
+	granted   recent.Map[uint64, moment] // when each timestamp went to the driver
+	droppedAt moment                     // of the newest forgotten timestamp
 	waiting   map[*PDCall]bool
 	troubleAt moment // when a call last failed
 }

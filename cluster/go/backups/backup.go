@@ -31,8 +31,9 @@ type sum struct {
 
 // backupPiece is a store's answer for a range: a file for each column family that has keys there.
 type backupPiece struct {
-	sum
-	files []*brpb.File
+	Keys  keys
+	Files []*brpb.File
+	store string
 }
 
 // backupFiles are the pieces of one backup, in order and without overlaps.
@@ -40,15 +41,15 @@ type backupFiles []backupPiece
 
 // with adds a piece, and drops those that it overlaps: two leaders can answer for the same keys.
 func (b backupFiles) with(piece backupPiece) backupFiles {
-	b = append(slices.DeleteFunc(b, func(old backupPiece) bool { return old.overlaps(piece.keys) }), piece)
-	slices.SortFunc(b, func(x, y backupPiece) int { return bytes.Compare(x.Start, y.Start) })
+	b = append(slices.DeleteFunc(b, func(old backupPiece) bool { return old.Keys.overlaps(piece.Keys) }), piece)
+	slices.SortFunc(b, func(x, y backupPiece) int { return bytes.Compare(x.Keys.Start, y.Keys.Start) })
 	return b
 }
 
 func (b backupFiles) gapsIn(rest keys) (gaps []keys) {
 	for _, each := range b {
-		gaps = append(gaps, keys{rest.Start, each.Start})
-		rest.Start = each.End
+		gaps = append(gaps, keys{rest.Start, each.Keys.Start})
+		rest.Start = each.Keys.End
 	}
 	return slices.DeleteFunc(append(gaps, rest), keys.isEmpty)
 }
@@ -97,7 +98,7 @@ func (c *coordinator) backUp(ctx context.Context, r *request, answer *reply) err
 	}
 	c.chain = append(c.chain, saved)
 	for _, each := range saved {
-		answer.Sums = append(answer.Sums, each.sum)
+		answer.Sums = append(answer.Sums, each.sum())
 	}
 	return nil
 }
@@ -122,25 +123,25 @@ func (c *coordinator) backUpOn(ctx context.Context, at *store, gap keys, r *requ
 		case got.Error != nil:
 			failure = cmp.Or(c.failureOf(ctx, nil, nil, got.Error.GetKvError()), errors.New(got.Error.String()))
 		default:
-			save(pieceOf(got, at.address))
+			save(backupPiece{keys{got.StartKey, got.EndKey}, got.Files, at.address})
 		}
 	}
 }
 
-func pieceOf(got *brpb.BackupResponse, address string) backupPiece {
-	piece := backupPiece{sum{keys: keys{got.StartKey, got.EndKey}, Store: address}, got.Files}
-	for _, file := range got.Files {
-		piece.CRC ^= file.Crc64Xor
-		piece.Count += file.TotalKvs
-		piece.Bytes += file.TotalBytes
+func (p backupPiece) sum() sum {
+	total := sum{keys: p.Keys, Store: p.store}
+	for _, file := range p.Files {
+		total.CRC ^= file.Crc64Xor
+		total.Count += file.TotalKvs
+		total.Bytes += file.TotalBytes
 	}
-	return piece
+	return total
 }
 
 // removeChain frees the space of the older backups.
 func (c *coordinator) removeChain() {
 	for _, piece := range slices.Concat(c.chain...) {
-		for _, file := range piece.files {
+		for _, file := range piece.Files {
 			_ = os.Remove(filepath.Join(c.Folder, file.Name)) // the folder goes with the cluster anyway
 		}
 	}

@@ -51,10 +51,10 @@ func TestEachKeyIsInOnePieceOfABackupOrInOneGap(t *testing.T) {
 	draw := rand.New(rand.NewSource(2))
 	var saved backupFiles
 	for range 500 {
-		saved = saved.with(backupPiece{keys: randomKeys(draw)})
+		saved = saved.with(backupPiece{Keys: randomKeys(draw)})
 		ranges := saved.gapsIn(keys{[]byte{0}, []byte{universe}})
 		for _, each := range saved {
-			ranges = append(ranges, each.keys)
+			ranges = append(ranges, each.Keys)
 		}
 		for key := range byte(universe) {
 			if len(slices.DeleteFunc(slices.Clone(ranges), func(k keys) bool { return !k.has([]byte{key}) })) != 1 {
@@ -164,7 +164,7 @@ func TestATransactionThatHoldsItsLockIsNeitherDecidedNorAbsent(t *testing.T) {
 
 func TestAnotherProcessFindsTheBackupsAndTheLogInTheirFolder(t *testing.T) {
 	folder := t.TempDir()
-	piece := backupPiece{sum{keys: keys{[]byte("a"), []byte("c\xff")}}, []*brpb.File{{Name: "1_write.sst", Cf: writeFamily, Size_: 9}}}
+	piece := backupPiece{Keys: keys{[]byte("a"), []byte("c\xff")}, Files: []*brpb.File{{Name: "1_write.sst", Cf: writeFamily, Size_: 9}}}
 	old := &coordinator{Folder: folder, chain: []backupFiles{{piece}}}
 	if err := old.saveList(t.Context(), nil, nil); err != nil {
 		t.Fatal(err)

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorumquake.invalid/client-go/access"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 const (
@@ -91,9 +92,6 @@ func (c *cluster) liveStores(ctx context.Context) (live []*store, _ error) {
 	}
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	if c.stores == nil {
-		c.stores = map[uint64]*store{}
-	}
 	for _, each := range all {
 		if each.State == metapb.StoreState_Tombstone {
 			continue
@@ -171,10 +169,8 @@ func retry(ctx context.Context, attempt func(context.Context) error) (failure er
 		if failure == nil || ctx.Err() == nil {
 			failure = err
 		}
-		select {
-		case <-ctx.Done():
+		if waiting.Sleep(ctx, retryPause) != nil {
 			return failure
-		case <-time.After(retryPause):
 		}
 	}
 }
@@ -183,30 +179,34 @@ func isUnsupported(err error) bool { return status.Code(err) == codes.Unimplemen
 
 // etcd returns the keys of PD's etcd, where the stores watch the task.
 func (c *cluster) etcd() (etcdserverpb.KVClient, error) {
-	discovery := c.kv.GetPDClient().GetServiceDiscovery()
-	conn := discovery.GetServingEndpointClientConn()
-	if conn == nil {
-		discovery.ScheduleCheckMemberChanged()
-		return nil, errors.New("PD has no known leader")
-	}
-	return etcdserverpb.NewKVClient(conn), nil
+	conn, err := access.LeaderOfPD(c.kv)
+	return etcdserverpb.NewKVClient(conn), err
 }
 
-// failureOf returns the error of a call. It resolves a lock, if that has expired, so that a later attempt can succeed.
-func (c *cluster) failureOf(ctx context.Context, err error, region *errorpb.Error, key *kvrpcpb.KeyError) error {
+// callFailure returns the first of the three errors that a call can have: of gRPC, of the region, or a text.
+func callFailure(err error, region *errorpb.Error, text string) error {
 	switch {
 	case err != nil:
 		return err
 	case region != nil:
 		return errors.New(region.String())
-	case key.GetLocked() != nil:
-		backoff := tikv.NewBackofferWithVars(ctx, resolveMS, nil)
-		_, err = c.kv.GetLockResolver().ResolveLocks(backoff, 0, []*txnlock.Lock{txnlock.NewLock(key.Locked)})
-		return cmp.Or(err, fmt.Errorf("the transaction %d has locked %q", key.Locked.LockVersion, key.Locked.Key))
-	case key != nil:
-		return errors.New(key.String())
+	case text != "":
+		return errors.New(text)
 	}
 	return nil
+}
+
+// failureOf returns the error of a call. It resolves a lock, if that has expired, so that a later attempt can succeed.
+func (c *cluster) failureOf(ctx context.Context, err error, region *errorpb.Error, key *kvrpcpb.KeyError) error {
+	if err = callFailure(err, region, ""); err != nil || key == nil {
+		return err
+	}
+	if key.Locked == nil {
+		return errors.New(key.String())
+	}
+	backoff := tikv.NewBackofferWithVars(ctx, resolveMS, nil)
+	_, err = c.kv.GetLockResolver().ResolveLocks(backoff, 0, []*txnlock.Lock{txnlock.NewLock(key.Locked)})
+	return cmp.Or(err, fmt.Errorf("the transaction %d has locked %q", key.Locked.LockVersion, key.Locked.Key))
 }
 
 func (c *coordinator) all() keys { return keys{c.Start, c.End} }

@@ -6,13 +6,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 
-	brpb "github.com/pingcap/kvproto/pkg/brpb"
 	"github.com/pingcap/kvproto/pkg/debugpb"
-	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	raft "github.com/pingcap/kvproto/pkg/raft_serverpb"
@@ -92,7 +89,7 @@ func (c *coordinator) flashBack(ctx context.Context, r *request, _ *reply) error
 		got, err := tikvpb.NewTikvClient(p.leader.conn).KvPrepareFlashbackToVersion(ctx, &kvrpcpb.PrepareFlashbackToVersionRequest{
 			Context: p.on(p.peer), StartKey: p.Start, EndKey: p.End, StartTs: startTS, Version: r.TS,
 		})
-		return flashbackFailure(err, got.GetRegionError(), got.GetError())
+		return callFailure(err, got.GetRegionError(), got.GetError())
 	})
 	if err != nil {
 		return err
@@ -105,37 +102,13 @@ func (c *coordinator) flashBack(ctx context.Context, r *request, _ *reply) error
 		got, err := tikvpb.NewTikvClient(p.leader.conn).KvFlashbackToVersion(ctx, &kvrpcpb.FlashbackToVersionRequest{
 			Context: p.on(p.peer), StartKey: p.Start, EndKey: p.End, StartTs: startTS, CommitTs: commitTS, Version: r.TS,
 		})
-		return flashbackFailure(err, got.GetRegionError(), got.GetError())
+		return callFailure(err, got.GetRegionError(), got.GetError())
 	})
 }
 
-func flashbackFailure(err error, region *errorpb.Error, text string) error {
-	switch {
-	case err != nil:
-		return err
-	case region != nil:
-		return errors.New(region.String())
-	case text != "":
-		return errors.New(text)
-	}
-	return nil
-}
-
-// listedPiece is a backupPiece in the list beside the backups, which stands for BR's file backupmeta.
-type listedPiece struct {
-	Keys  keys
-	Files []*brpb.File
-}
-
-// saveList writes the list of the backups' files into their folder.
+// saveList writes the list of the backups' files into their folder. It stands for BR's file backupmeta.
 func (c *coordinator) saveList(context.Context, *request, *reply) error {
-	list := make([][]listedPiece, len(c.chain))
-	for i, backup := range c.chain {
-		for _, piece := range backup {
-			list[i] = append(list[i], listedPiece{piece.keys, piece.files})
-		}
-	}
-	encoded, err := json.Marshal(list)
+	encoded, err := json.Marshal(append([]backupFiles{}, c.chain...)) // an empty list is not null
 	if err != nil {
 		return err
 	}
@@ -144,20 +117,15 @@ func (c *coordinator) saveList(context.Context, *request, *reply) error {
 
 // loadList prepares a restore from the folder alone, which another process has filled.
 func (c *coordinator) loadList(context.Context, *request, *reply) error {
-	var list [][]listedPiece
 	encoded, err := os.ReadFile(filepath.Join(c.Folder, listName))
-	if err == nil {
-		err = json.Unmarshal(encoded, &list)
-	}
 	if err != nil {
 		return err
 	}
-	c.chain = make([]backupFiles, len(list))
-	for i, backup := range list {
-		for _, piece := range backup {
-			c.chain[i] = append(c.chain[i], backupPiece{sum{keys: piece.Keys}, piece.Files})
-		}
+	var chain []backupFiles
+	if err = json.Unmarshal(encoded, &chain); err != nil {
+		return err
 	}
+	c.chain = chain
 	_, err = c.log.readNew()
 	return err
 }

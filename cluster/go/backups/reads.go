@@ -4,14 +4,13 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/pingcap/kvproto/pkg/coprocessor"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
-	"google.golang.org/protobuf/encoding/protowire"
+	"github.com/pingcap/tipb/go-tipb"
 
 	"quorumquake.invalid/client-go/admin"
 	"quorumquake.invalid/client-go/protocol"
@@ -103,28 +102,12 @@ func (c *coordinator) checksum(ctx context.Context, r *request, answer *reply) e
 		if err = c.failureOf(ctx, err, got.GetRegionError(), refusal); err != nil {
 			return err
 		}
-		fields, err := numbersIn(got.Data)
-		if err == nil {
-			answer.Sums = append(answer.Sums, sum{p.keys, p.leader.address, fields[1], fields[2], fields[3]})
+		var found tipb.ChecksumResponse
+		if err = found.Unmarshal(got.Data); err == nil {
+			answer.Sums = append(answer.Sums, sum{p.keys, p.leader.address, found.Checksum, found.TotalKvs, found.TotalBytes})
 		}
 		return err
 	})
-}
-
-// numbersIn decodes the numeric fields of a message, which saves the dependency on tipb.
-func numbersIn(message []byte) (map[protowire.Number]uint64, error) {
-	fields := map[protowire.Number]uint64{}
-	for len(message) > 0 {
-		number, kind, size := protowire.ConsumeField(message)
-		if size < 0 {
-			return nil, protowire.ParseError(size)
-		}
-		if kind == protowire.VarintType {
-			fields[number], _ = protowire.ConsumeVarint(message[protowire.SizeTag(number):])
-		}
-		message = message[size:]
-	}
-	return fields, nil
 }
 
 // settle finds the commit timestamps of r.Open, or 0 after a rollback. The absent ones cannot commit up to r.TS.
@@ -144,11 +127,8 @@ func (c *coordinator) settle(ctx context.Context, r *request, answer *reply) err
 				return err
 			}
 			got, err := leader.MvccGetByKey(ctx, &kvrpcpb.MvccGetByKeyRequest{Context: p.on(p.peer), Key: open.Key})
-			if err = c.failureOf(ctx, err, got.GetRegionError(), nil); err != nil {
+			if err = callFailure(err, got.GetRegionError(), got.GetError()); err != nil {
 				return err
-			}
-			if got.Error != "" {
-				return errors.New(got.Error)
 			}
 			answer.noteFates(open.Starts, lock.GetLockVersion(), got.Info.GetWrites())
 			return nil

@@ -5,9 +5,9 @@ package backups
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
+	"uuid"
 
 	brpb "github.com/pingcap/kvproto/pkg/brpb"
 	"github.com/pingcap/kvproto/pkg/errorpb"
@@ -18,7 +18,6 @@ import (
 
 const (
 	tagBytes       = 8 // one group of TiKV's encoding, so the same rule rewrites plain and encoded keys
-	uuidBytes      = 16
 	piecesPerApply = 64
 	pairsPerBatch  = 1024
 )
@@ -37,11 +36,11 @@ func (c *coordinator) ruleFor(tag []byte) *sst.RewriteRule {
 // the log up to r.TS. Each step may be repeated, because the records keep their timestamps.
 func (c *coordinator) restore(ctx context.Context, r *request, _ *reply) error {
 	for _, piece := range slices.Concat(c.chain...) {
-		if len(piece.files) == 0 {
+		if len(piece.Files) == 0 {
 			continue
 		}
-		err := c.eachPart(ctx, tagged(piece.keys, r.Tag), func(ctx context.Context, p part) error {
-			metas, err := c.onEachReplica(ctx, p, c.downloader(p, piece.files, r.Tag))
+		err := c.eachPart(ctx, tagged(piece.Keys, r.Tag), func(ctx context.Context, p part) error {
+			metas, err := c.onEachReplica(ctx, p, c.downloader(p, piece.Files, r.Tag))
 			if err == nil && len(metas) > 0 {
 				_, err = c.ingest(ctx, p, metas, false)
 			}
@@ -77,9 +76,8 @@ func (c *coordinator) onEachReplica(ctx context.Context, p part, give upload) (o
 
 // newMeta names a file for this epoch of the region. At any other epoch the leader refuses it.
 func newMeta(p part) sst.SSTMeta {
-	uuid := make([]byte, uuidBytes)
-	rand.Read(uuid)
-	return sst.SSTMeta{Uuid: uuid, RegionId: p.region.Id, RegionEpoch: p.region.RegionEpoch}
+	id := uuid.New()
+	return sst.SSTMeta{Uuid: id[:], RegionId: p.region.Id, RegionEpoch: p.region.RegionEpoch}
 }
 
 func (c *coordinator) downloader(p part, files []*brpb.File, tag []byte) upload {
@@ -134,7 +132,7 @@ func (c *coordinator) ingest(ctx context.Context, p part, metas []*sst.SSTMeta, 
 
 func (c *coordinator) ingestOnce(ctx context.Context, p part, metas []*sst.SSTMeta) (isRefused bool, _ error) {
 	got, err := sst.NewImportSSTClient(p.leader.conn).MultiIngest(ctx, &sst.MultiIngestRequest{Context: p.on(p.peer), Ssts: metas})
-	return isRefusal(got.GetError()), c.failureOf(ctx, err, got.GetError(), nil)
+	return isRefusal(got.GetError()), callFailure(err, got.GetError(), "")
 }
 
 // isRefusal leaves out StaleCommand and RegionNotFound, which a store also answers for an entry that others commit.

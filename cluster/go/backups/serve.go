@@ -137,7 +137,7 @@ func Serve(in io.Reader, out io.Writer, pd []string, settings access.Settings) e
 	if err != nil {
 		return err
 	}
-	c.cluster, c.log.folder = &cluster{kv: kv}, c.Folder
+	c.cluster, c.log.folder = &cluster{kv: kv, stores: map[uint64]*store{}}, c.Folder
 	var writing sync.Mutex
 	for {
 		var r request

@@ -32,14 +32,6 @@ func (c *coordinator) taskKey(kind, rest string) string {
 	return "/tidb/br-stream/" + kind + "/" + c.Task + rest
 }
 
-func (c *coordinator) put(ctx context.Context, key string, value []byte) error {
-	etcd, err := c.etcd()
-	if err == nil {
-		_, err = etcd.Put(ctx, &etcdserverpb.PutRequest{Key: []byte(key), Value: value})
-	}
-	return err
-}
-
 func (c *coordinator) below(ctx context.Context, prefix string) ([]*mvccpb.KeyValue, error) {
 	etcd, err := c.etcd()
 	if err != nil {
@@ -175,7 +167,12 @@ func (c *coordinator) poll(ctx context.Context) error {
 
 // announce publishes r.TS as the task's checkpoint, from which a new leader scans. It returns why the task has paused.
 func (c *coordinator) announce(ctx context.Context, r *request, answer *reply) error {
-	if err := c.put(ctx, c.taskKey("checkpoint", "/central_global"), binary.BigEndian.AppendUint64(nil, r.TS)); err != nil {
+	etcd, err := c.etcd()
+	if err != nil {
+		return err
+	}
+	key, value := []byte(c.taskKey("checkpoint", "/central_global")), binary.BigEndian.AppendUint64(nil, r.TS)
+	if _, err = etcd.Put(ctx, &etcdserverpb.PutRequest{Key: key, Value: value}); err != nil {
 		return err
 	}
 	pauses, err := c.below(ctx, c.taskKey("pause", ""))

@@ -53,28 +53,23 @@ func (c *client) wrap() {
 	c.kv.SetTiKVClient(c.faulty)
 }
 
-func (c *client) carryOut(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
+// connected returns an operation that connects first.
+func (c *client) connected(work connectedOperation) operation {
+	return func(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
+		kv, err := c.connect()
+		if err != nil {
+			return err
+		}
+		return work(ctx, kv, r, answer)
 	}
-	return ofConnection[r.Op](ctx, kv, r, answer)
 }
 
-func (c *client) readSnapshot(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
-	}
-	return reads.Snapshot(ctx, kv, c.Zone, r, answer)
+func (s *shared) readSnapshot(ctx context.Context, kv *txnkv.Client, r *protocol.Request, answer *protocol.Reply) error {
+	return reads.Snapshot(ctx, kv, s.Zone, r, answer)
 }
 
-func (c *client) selectRows(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
-	}
-	return table.Select(ctx, kv, &c.answers, r, answer)
+func (s *shared) selectRows(ctx context.Context, kv *txnkv.Client, r *protocol.Request, answer *protocol.Reply) error {
+	return table.Select(ctx, kv, &s.answers, r, answer)
 }
 
 // readReplica uses a new connection: after faults, the old one avoids stores that it takes for slow, for up to a

@@ -21,8 +21,6 @@ import (
 // that error, because an application would believe it.
 func (t *txn) commit(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
 	defer t.client.open.Done()
-	t.turn.Lock()
-	defer t.turn.Unlock()
 	defer t.Witness.Report(answer, true)
 	if _, err := t.write(r, answer); err != nil {
 		return err

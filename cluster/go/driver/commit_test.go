@@ -126,8 +126,7 @@ func beginAt(t *testing.T, store tikvpb.TikvServer, flags int) *txn {
 	t.Cleanup(func() { detours.Replace(nil) })
 	began := newTxn(clientOf(cluster))
 	began.client.open.Add(1)
-	began.turn.Lock()
-	began.begin(&protocol.Request{Timeout: 60_000, Flags: flags})
+	began.begin(&protocol.Request{Timeout: 60_000, Flags: flags}, began.latest)
 	return began
 }
 

@@ -16,7 +16,7 @@ var capabilities = []string{
 	protocol.RawBatchDelete, protocol.RawCompareAndSwap,
 }
 
-// hello keeps the settings for all later connections, and replies with what this driver is.
+// hello keeps the settings for all later connections, and replies with the version and the capabilities.
 func (s *server) hello(r *protocol.Request) {
 	s.addresses = r.PD
 	r.Access.Keyspace = cmp.Or(r.Access.Keyspace, s.Access.Keyspace)

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/tikv"
@@ -118,19 +117,9 @@ func (w rawWitness) SendRequest(
 		}
 	}
 	if err == nil {
-		for _, pair := range rawPairs(resp) {
-			if pair.Error != nil {
-				seen.hidden = errors.New(pair.Error.String())
-			}
+		for _, failure := range rpc.KeyErrors(resp) {
+			seen.hidden = errors.New(failure.String())
 		}
 	}
 	return resp, err
-}
-
-func rawPairs(resp *tikvrpc.Response) []*kvrpcpb.KvPair {
-	if scan, ok := resp.Resp.(*kvrpcpb.RawScanResponse); ok {
-		return scan.GetKvs()
-	}
-	batch, _ := resp.Resp.(*kvrpcpb.RawBatchGetResponse)
-	return batch.GetPairs()
 }

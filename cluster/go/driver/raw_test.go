@@ -79,7 +79,7 @@ func TestRawWritesCountTheAttemptsThatMayHaveWritten(t *testing.T) {
 func TestARawClientRefusesTransactions(t *testing.T) {
 	c := &client{shared: &shared{Access: access.Settings{Raw: true}}}
 	var no *protocol.Refused
-	if err := c.carryOut(context.Background(), &protocol.Request{}, &protocol.Reply{}); !errors.As(err, &no) {
+	if err := c.connected(timestamp)(context.Background(), &protocol.Request{}, &protocol.Reply{}); !errors.As(err, &no) {
 		t.Error(err)
 	}
 }

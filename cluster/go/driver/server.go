@@ -23,7 +23,7 @@ import (
 
 const grace = 500 * time.Millisecond // for client-go to notice that the time limit has passed
 
-// Parts are what the driver works with.
+// Parts are the driver's settings, and the objects that it shares with the tap.
 type Parts struct {
 	Access access.Settings // `hello` replaces it
 	Zone   string          // of the clients, whose replicas are preferred; empty without zones
@@ -60,8 +60,10 @@ type server struct {
 // operation carries out a request, and fills in its reply.
 type operation func(context.Context, *protocol.Request, *protocol.Reply) error
 
-// ofConnection has the operations that need a connection, but no transaction.
-var ofConnection = map[string]func(context.Context, *txnkv.Client, *protocol.Request, *protocol.Reply) error{
+// connectedOperation is an operation that needs a connection, but no transaction.
+type connectedOperation func(context.Context, *txnkv.Client, *protocol.Request, *protocol.Reply) error
+
+var ofConnection = map[string]connectedOperation{
 	protocol.OpTimestamp:        timestamp,
 	protocol.OpCollectGarbage:   admin.CollectGarbage,
 	protocol.OpCountOldVersions: admin.CountOldVersions,
@@ -93,12 +95,11 @@ func (s *server) start(r *protocol.Request) {
 		t = newTxn(c)
 		c.open.Add(1)
 		s.txns[r.Txn] = t
-		t.turn.Lock() // here, so that the requests after this one wait
-		go t.begin(r)
+		go t.begin(r, t.latest)
 	case r.Op == protocol.OpReadReplica:
 		go s.answer(background, r, c.readReplica)
 	case r.Op == protocol.OpSelect:
-		go s.answer(background, r, c.selectRows)
+		go s.answer(background, r, c.connected(s.selectRows))
 	case r.IsRaw():
 		go s.answer(background, r, c.callRaw)
 	case r.Op == protocol.OpTap:
@@ -116,9 +117,9 @@ func (s *server) start(r *protocol.Request) {
 		delete(s.clients, r.Client)
 		go s.answer(background, r, c.close)
 	case r.Txn == 0 && ofConnection[r.Op] != nil:
-		go s.answer(background, r, c.carryOut)
+		go s.answer(background, r, c.connected(ofConnection[r.Op]))
 	case r.Txn == 0 && isRead(r):
-		go s.answer(background, r, c.readSnapshot)
+		go s.answer(background, r, c.connected(s.readSnapshot))
 	case t == nil:
 		go s.answer(background, r, protocol.Refuse)
 	case r.Op == protocol.OpCommit: // the last request of a transaction; nothing stops it but its time limit

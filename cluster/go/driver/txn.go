@@ -2,7 +2,6 @@ package driver
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -26,7 +25,6 @@ type txn struct {
 	connection  *txnkv.Client
 	ctx         context.Context    // of its reads and locks
 	giveUp      context.CancelFunc // cancels them
-	turn        sync.Mutex         // held by the request that is carried out: client-go's transactions serve one at a time
 	latest      chan struct{}      // is closed when the latest request is done; only server.start uses it
 	failure     error              // of begin, for the requests that follow
 	flags       int
@@ -36,27 +34,25 @@ type txn struct {
 }
 
 func newTxn(c *client) *txn {
-	t := &txn{Zone: c.Zone, client: c, locked: map[string][]byte{}}
+	t := &txn{Zone: c.Zone, client: c, latest: make(chan struct{}), locked: map[string][]byte{}}
 	t.ctx, t.giveUp = context.WithCancel(context.Background())
 	return t
 }
 
-// inOrder lets `work` wait for the requests that arrived before it. Goroutines would get `turn` in any order.
+// inOrder lets `work` wait for the requests that arrived before it: client-go's transactions serve one at a time.
 func (t *txn) inOrder(work operation) operation {
 	previous, done := t.latest, make(chan struct{})
 	t.latest = done
 	return func(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
 		defer close(done)
-		if previous != nil {
-			<-previous
-		}
+		<-previous
 		return work(ctx, r, answer)
 	}
 }
 
-// begin takes the start_ts. Its caller has locked `turn`.
-func (t *txn) begin(r *protocol.Request) {
-	defer t.turn.Unlock()
+// begin takes the start_ts. It then closes `done`, for which the next request waits.
+func (t *txn) begin(r *protocol.Request, done chan<- struct{}) {
+	defer close(done)
 	t.Witness.Sender = &trace.Sender{Process: r.Process, Began: trace.MonotonicNS()}
 	ctx, cancel := context.WithTimeout(t.ctx, time.Duration(r.Timeout)*time.Millisecond)
 	defer cancel()
@@ -95,8 +91,6 @@ func (t *txn) start(startTS uint64, flags int) (err error) {
 
 // carryOut reads or locks, after the writes of the request.
 func (t *txn) carryOut(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
-	t.turn.Lock()
-	defer t.turn.Unlock()
 	defer t.Witness.Report(answer, false)
 	if err := t.leavePipelineToScan(ctx, r); err != nil {
 		return err
@@ -223,8 +217,6 @@ func (t *txn) noteLocked(values map[string]kv.ReturnedValue) {
 // rollback releases all locks. It does nothing after a commit.
 func (t *txn) rollback(context.Context, *protocol.Request, *protocol.Reply) error {
 	defer t.client.open.Done()
-	t.turn.Lock()
-	defer t.turn.Unlock()
 	t.Witness.Plan.Take(true) // the harness does not read this reply
 	if t.KVTxn == nil || !t.KVTxn.Valid() {
 		return nil

@@ -3,6 +3,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"quorumquake.invalid/client-go/rpc"
 	"quorumquake.invalid/client-go/steps"
 	"quorumquake.invalid/client-go/trace"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 // A fault does only what a network, a crash or a legal setting can do. Otherwise we would blame TiKV for our own bug.
@@ -40,12 +42,8 @@ const (
 // LateBound is the time after which a late request has ended.
 const LateBound = longestLateness + lateTimeout
 
-type lostAnswer string
-
-func (e lostAnswer) Error() string { return string(e) }
-
 // ErrNoAnswer is the error of a request that is late, or whose answer is lost.
-const ErrNoAnswer = lostAnswer("the fault `requests` lost the request or its answer")
+var ErrNoAnswer = errors.New("the fault `requests` lost the request or its answer")
 
 // ErrAbandoned is the error of each request of an abandoned transaction.
 const ErrAbandoned = steps.Abandonment("the fault `requests` abandoned the transaction")
@@ -59,7 +57,7 @@ type Client struct {
 	tikv.Client
 	board   *Switchboard
 	tracer  *trace.Tracer
-	writers sync.Map // the Owner of each transaction by its start_ts
+	writers sync.Map // the owner of each transaction by its start_ts
 }
 
 // NewClient wraps an RPC client. The tracer may be nil.
@@ -108,11 +106,17 @@ func (c *Client) SendFor(
 	if c.board.on.Load() { // not always: the final reads may be long
 		timeout = min(timeout, AttemptTimeout)
 	}
-	info := rpc.InfoOf(req)
 	if by == nil {
-		by = c.ownerOf(ctx, info)
+		by = c.ownerOf(ctx, rpc.InfoOf(req))
 	}
-	plan := by.FaultPlan()
+	return c.sendThroughFaults(ctx, by, traced, store, req, timeout)
+}
+
+// sendThroughFaults draws the fault of a request, and delays, holds, drops or sends the request.
+func (c *Client) sendThroughFaults(
+	ctx context.Context, by owner, traced trace.Attempt, store string, req *tikvrpc.Request, timeout time.Duration,
+) (*tikvrpc.Response, error) {
+	info, plan := rpc.InfoOf(req), by.FaultPlan()
 	note := func(fault string, took time.Duration) {
 		plan.note(c.board, fault, info, took)
 		traced.NoteFault(fault, took)
@@ -125,7 +129,7 @@ func (c *Client) SendFor(
 		}
 	})
 	if fault == "delayed" {
-		sleep(ctx, wait)
+		_ = waiting.Sleep(ctx, wait)
 	}
 	if held := c.board.hold(ctx, info.Name, req.RegionId, store); held > 0 {
 		note("delayed", held)
@@ -251,11 +255,4 @@ func copyOf(req *tikvrpc.Request) *tikvrpc.Request {
 	twin := *req
 	twin.Req = body.Interface()
 	return &twin
-}
-
-func sleep(ctx context.Context, wait time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(wait):
-	}
 }

@@ -52,10 +52,10 @@ type owner interface {
 	NoteUnanswered(*tikvrpc.Request)
 }
 
-// FaultPlan implements Owner, for requests that nothing else watches.
+// FaultPlan implements owner, for requests that nothing else watches.
 func (f *Plan) FaultPlan() *Plan { return f }
 
-// NoteUnanswered implements Owner.
+// NoteUnanswered implements owner.
 func (*Plan) NoteUnanswered(*tikvrpc.Request) {}
 
 // HasAbandoned reports whether the transaction sends nothing more.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 
 	"quorumquake.invalid/client-go/protocol"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 const (
@@ -39,7 +41,7 @@ type Switchboard struct {
 	underWay   atomic.Int64 // late requests
 	mu         sync.Mutex
 	random     *rand.Rand
-	held       map[string]bool         // "REQUEST in REGION" and "REQUEST at STORE"
+	held       []string                // "REQUEST in REGION" and "REQUEST at STORE"
 	changed    chan struct{}           // closed when `held` changes
 	waiting    int                     // requests that are held now
 	leaders    sync.Map                // by region, the replica that has served the last write
@@ -114,7 +116,7 @@ func (s *Switchboard) Disturb(ctx context.Context, r *protocol.Request, answer *
 	}
 	s.turn(false)
 	for s.underWay.Load() > 0 {
-		if sleep(ctx, 10*time.Millisecond); ctx.Err() != nil {
+		if waiting.Sleep(ctx, 10*time.Millisecond) != nil {
 			return fmt.Errorf("%d late requests are still on their way", s.underWay.Load())
 		}
 	}
@@ -141,10 +143,7 @@ func (s *Switchboard) SetHeld(_ context.Context, r *protocol.Request, answer *pr
 	s.used.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held = map[string]bool{}
-	for _, each := range r.Held {
-		s.held[each] = true
-	}
+	s.held = r.Held
 	close(s.changed)
 	s.changed = make(chan struct{})
 	answer.Count = uint64(s.waiting)
@@ -161,7 +160,9 @@ func (s *Switchboard) hold(ctx context.Context, name string, region uint64, stor
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, longestHold)
 	defer cancel()
-	for ctx.Err() == nil && (s.held[fmt.Sprint(name, " in ", region)] || s.held[name+" at "+store]) {
+	inRegion, atStore := fmt.Sprint(name, " in ", region), name+" at "+store
+	matches := func(held string) bool { return held == inRegion || held == atStore }
+	for ctx.Err() == nil && slices.ContainsFunc(s.held, matches) {
 		changed := s.changed
 		s.waiting++
 		s.mu.Unlock()

@@ -56,7 +56,7 @@ func (e *Map) Bytes(name string, value []byte) {
 	}
 }
 
-func PutList[T any](e *Map, name string, all []T, appendOne func([]byte, T) []byte) {
+func (e *Map) List[T any](name string, all []T, appendOne func([]byte, T) []byte) {
 	if len(all) > 0 {
 		e.Out = msgp.AppendArrayHeader(e.Field(name), uint32(len(all)))
 	}

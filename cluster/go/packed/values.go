@@ -20,7 +20,7 @@ func (v Values) Numbers(values ...uint64) Values {
 }
 
 // List appends an array with one value for each element.
-func List[T any](v Values, all []T, appendOne func(Values, T) Values) Values {
+func (v Values) List[T any](all []T, appendOne func(Values, T) Values) Values {
 	v = v.Array(len(all))
 	for _, each := range all {
 		v = appendOne(v, each)

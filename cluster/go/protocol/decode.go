@@ -8,16 +8,16 @@ type decoder struct {
 	err  error
 }
 
-func take[T any](d *decoder, read func([]byte) (T, []byte, error)) (value T) {
+func (d *decoder) take[T any](read func([]byte) (T, []byte, error)) (value T) {
 	if d.err == nil {
 		value, d.rest, d.err = read(d.rest)
 	}
 	return value
 }
 
-func takeList[T any](d *decoder, read func([]byte) (T, []byte, error)) (all []T) {
-	for count := take(d, msgp.ReadArrayHeaderBytes); count > 0 && d.err == nil; count-- {
-		all = append(all, take(d, read))
+func (d *decoder) takeList[T any](read func([]byte) (T, []byte, error)) (all []T) {
+	for count := d.take(msgp.ReadArrayHeaderBytes); count > 0 && d.err == nil; count-- {
+		all = append(all, d.take(read))
 	}
 	return all
 }
@@ -25,14 +25,14 @@ func takeList[T any](d *decoder, read func([]byte) (T, []byte, error)) (all []T)
 // decode reads the requests of a frame. Their keys and values refer to it.
 func decode(frame []byte) ([]*Request, error) {
 	d := &decoder{rest: frame}
-	requests := takeList(d, readRequest)
+	requests := d.takeList(readRequest)
 	return requests, d.err
 }
 
 func readRequest(data []byte) (*Request, []byte, error) {
 	d, r := &decoder{rest: data}, &Request{}
-	for count := take(d, msgp.ReadMapHeaderBytes); count > 0 && d.err == nil; count-- {
-		r.readField(d, take(d, msgp.ReadMapKeyZC))
+	for count := d.take(msgp.ReadMapHeaderBytes); count > 0 && d.err == nil; count-- {
+		r.readField(d, d.take(msgp.ReadMapKeyZC))
 	}
 	return r, d.rest, d.err
 }
@@ -41,49 +41,49 @@ func readRequest(data []byte) (*Request, []byte, error) {
 func (r *Request) readField(d *decoder, name []byte) {
 	switch string(name) {
 	case "op":
-		r.Op = take(d, msgp.ReadStringBytes)
+		r.Op = d.take(msgp.ReadStringBytes)
 	case "id":
-		r.ID = take(d, msgp.ReadUint64Bytes)
+		r.ID = d.take(msgp.ReadUint64Bytes)
 	case "client":
-		r.Client = take(d, msgp.ReadUint64Bytes)
+		r.Client = d.take(msgp.ReadUint64Bytes)
 	case "txn":
-		r.Txn = take(d, msgp.ReadUint64Bytes)
+		r.Txn = d.take(msgp.ReadUint64Bytes)
 	case "timeout_ms":
-		r.Timeout = take(d, msgp.ReadInt64Bytes)
+		r.Timeout = d.take(msgp.ReadInt64Bytes)
 	case "writes":
-		r.Writes = takeList(d, readWrite)
+		r.Writes = d.takeList(readWrite)
 	case "keys":
-		r.Keys = takeList(d, msgp.ReadBytesZC)
+		r.Keys = d.takeList(msgp.ReadBytesZC)
 	case "values":
-		r.Values = takeList(d, msgp.ReadBytesZC)
+		r.Values = d.takeList(msgp.ReadBytesZC)
 	case "expected":
-		r.Expected = take(d, msgp.ReadBytesZC)
+		r.Expected = d.take(msgp.ReadBytesZC)
 	case "start":
-		r.Start = take(d, msgp.ReadBytesZC)
+		r.Start = d.take(msgp.ReadBytesZC)
 	case "end":
-		r.End = take(d, msgp.ReadBytesZC)
+		r.End = d.take(msgp.ReadBytesZC)
 	case "limit":
-		r.Limit = take(d, msgp.ReadIntBytes)
+		r.Limit = d.take(msgp.ReadIntBytes)
 	case "ts":
-		r.TS = take(d, msgp.ReadUint64Bytes)
+		r.TS = d.take(msgp.ReadUint64Bytes)
 	case "pessimistic", "fair":
-		if take(d, msgp.ReadBoolBytes) {
+		if d.take(msgp.ReadBoolBytes) {
 			r.Flags |= flagOf[string(name)]
 		}
 	case "commit", "read_from":
-		r.Flags |= flagOf[string(take(d, msgp.ReadStringZC))]
+		r.Flags |= flagOf[string(d.take(msgp.ReadStringZC))]
 	case "pd":
-		r.PD = takeList(d, msgp.ReadStringBytes)
+		r.PD = d.takeList(msgp.ReadStringBytes)
 	case "cacert":
-		r.Access.CACert = take(d, msgp.ReadStringBytes)
+		r.Access.CACert = d.take(msgp.ReadStringBytes)
 	case "cert":
-		r.Access.Cert = take(d, msgp.ReadStringBytes)
+		r.Access.Cert = d.take(msgp.ReadStringBytes)
 	case "key":
-		r.Access.Key = take(d, msgp.ReadStringBytes)
+		r.Access.Key = d.take(msgp.ReadStringBytes)
 	case "keyspace":
-		r.Access.Keyspace = take(d, msgp.ReadStringBytes)
+		r.Access.Keyspace = d.take(msgp.ReadStringBytes)
 	case "raw":
-		r.Access.Raw = take(d, msgp.ReadBoolBytes)
+		r.Access.Raw = d.take(msgp.ReadBoolBytes)
 	default:
 		r.readAddition(d, name)
 	}
@@ -93,49 +93,48 @@ func (r *Request) readField(d *decoder, name []byte) {
 func (r *Request) readAddition(d *decoder, name []byte) {
 	switch string(name) {
 	case "deadline_percent":
-		r.DeadlinePercent = take(d, msgp.ReadIntBytes)
+		r.DeadlinePercent = d.take(msgp.ReadIntBytes)
 	case "process":
-		process := take(d, msgp.ReadIntBytes)
-		r.Process = &process
+		r.Process = new(d.take(msgp.ReadIntBytes))
 	case "replica":
-		r.Replica = take(d, msgp.ReadIntBytes)
+		r.Replica = d.take(msgp.ReadIntBytes)
 	case "address":
-		r.Address = take(d, msgp.ReadStringBytes)
+		r.Address = d.take(msgp.ReadStringBytes)
 	case "route":
-		r.Route = take(d, msgp.ReadBytesZC)
+		r.Route = d.take(msgp.ReadBytesZC)
 	case "query":
-		r.Query = take(d, msgp.ReadBytesZC)
+		r.Query = d.take(msgp.ReadBytesZC)
 	case "seed":
-		r.Seed = take(d, msgp.ReadUint64Bytes)
+		r.Seed = d.take(msgp.ReadUint64Bytes)
 	case "held":
-		r.Held = takeList(d, msgp.ReadStringBytes)
+		r.Held = d.takeList(msgp.ReadStringBytes)
 	case "subscription":
-		r.Subscription = take(d, msgp.ReadUint64Bytes)
+		r.Subscription = d.take(msgp.ReadUint64Bytes)
 	case "false_start":
-		r.FalseStart = take(d, msgp.ReadStringBytes)
+		r.FalseStart = d.take(msgp.ReadStringBytes)
 	case "false_start_us":
-		r.FalseStartUS = take(d, msgp.ReadInt64Bytes)
+		r.FalseStartUS = d.take(msgp.ReadInt64Bytes)
 	case "service":
-		r.Service = take(d, msgp.ReadStringBytes)
+		r.Service = d.take(msgp.ReadStringBytes)
 	case "seconds":
-		r.Seconds = take(d, msgp.ReadInt64Bytes)
+		r.Seconds = d.take(msgp.ReadInt64Bytes)
 	default:
-		take(d, msgp.ReadIntfBytes)
+		d.take(msgp.ReadIntfBytes)
 	}
 }
 
 func readWrite(data []byte) (w Write, _ []byte, _ error) {
 	d := &decoder{rest: data}
-	for count := take(d, msgp.ReadMapHeaderBytes); count > 0 && d.err == nil; count-- {
-		switch string(take(d, msgp.ReadMapKeyZC)) {
+	for count := d.take(msgp.ReadMapHeaderBytes); count > 0 && d.err == nil; count-- {
+		switch string(d.take(msgp.ReadMapKeyZC)) {
 		case "op":
-			w.Kind = take(d, msgp.ReadStringBytes)
+			w.Kind = d.take(msgp.ReadStringBytes)
 		case "key":
-			w.Key = take(d, msgp.ReadBytesZC)
+			w.Key = d.take(msgp.ReadBytesZC)
 		case "value":
-			w.Value = take(d, msgp.ReadBytesZC)
+			w.Value = d.take(msgp.ReadBytesZC)
 		default:
-			take(d, msgp.ReadIntfBytes)
+			d.take(msgp.ReadIntfBytes)
 		}
 	}
 	return w, d.rest, d.err

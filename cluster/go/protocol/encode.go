@@ -29,8 +29,7 @@ func appendFault(out []byte, f RequestFault) []byte {
 }
 
 func (r *Reply) append(out []byte) []byte {
-	fields := packed.After(out)
-	e := &fields
+	e := new(packed.After(out))
 	e.Number("id", r.ID)
 	e.Text("error", r.Word)
 	e.Text("message", r.Message)
@@ -40,27 +39,27 @@ func (r *Reply) append(out []byte) []byte {
 	e.Text("committed_by", committedBy[r.Mode])
 	e.Number("ts", r.TS)
 	if len(r.Keys) > 0 { // a key that a scan has found is not absent, even if its value is empty
-		packed.PutList(e, "keys", r.Keys, msgp.AppendBytes)
-		packed.PutList(e, "values", r.Values, msgp.AppendBytes)
+		e.List("keys", r.Keys, msgp.AppendBytes)
+		e.List("values", r.Values, msgp.AppendBytes)
 	} else {
-		packed.PutList(e, "values", r.Values, appendValue)
+		e.List("values", r.Values, appendValue)
 	}
 	e.Flag("swapped", r.Swapped)
 	e.Number("version", r.Version)
 	e.Text("library", r.Library)
 	e.Text("library_version", r.LibraryVersion)
-	packed.PutList(e, "can", r.Can, msgp.AppendString)
+	e.List("can", r.Can, msgp.AppendString)
 	r.putAdditions(e)
 	return e.Encoded()
 }
 
 // putAdditions writes the fields that other drivers lack.
 func (r *Reply) putAdditions(e *packed.Map) {
-	packed.PutList(e, "sources", r.Sources, appendSource)
+	e.List("sources", r.Sources, appendSource)
 	e.Text("said", r.Said)
 	e.Number("expired_us", uint64(r.ExpiredUS))
-	packed.PutList(e, "faults", r.Faults, appendFault)
-	packed.PutList(e, "attempts", r.Attempts, msgp.AppendInt)
+	e.List("faults", r.Faults, appendFault)
+	e.List("attempts", r.Attempts, msgp.AppendInt)
 	e.Number("count", r.Count)
 	if len(r.Counts) > 0 {
 		e.Out = msgp.AppendMapHeader(e.Field("counts"), uint32(len(r.Counts)))
@@ -74,5 +73,5 @@ func (r *Reply) putAdditions(e *packed.Map) {
 	e.Bytes("end", r.End)
 	e.Text("address", r.Address)
 	e.Bytes("route", r.Route)
-	packed.PutList(e, "records", r.Records, msgp.AppendBytes)
+	e.List("records", r.Records, msgp.AppendBytes)
 }

@@ -34,30 +34,26 @@ const maxMessage = 200 // bytes
 // here can mislead a reader, but never a checker. `met` is the lock that the last request has met, or nil.
 func Describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
 	message = OneLine(err)
-	var unknown *Undetermined
-	var no *Refused
-	var tooOld *tikverr.ErrGCTooEarly
-	var deadlock *tikverr.ErrDeadlock
-	var conflict *tikverr.ErrWriteConflict
+	conflict, isConflict := errors.AsType[*tikverr.ErrWriteConflict](err)
 	switch {
-	case errors.As(err, &unknown):
+	case errors.As(err, new(*Undetermined)):
 		return "undetermined", message
-	case errors.As(err, &no):
+	case errors.As(err, new(*Refused)):
 		return "refused", message
 	case strings.Contains(err.Error(), "DefaultNotFound"): // TiKV has a version, but not its long value
 		return "lost-value", message
-	case errors.As(err, &conflict) && conflict.WriteConflict != nil:
+	case isConflict && conflict.WriteConflict != nil:
 		return "write-conflict", fmt.Sprintf("transaction %d has written %s", conflict.ConflictTs, escaped(conflict.Key))
 	case tikverr.IsErrKeyExist(err):
 		return "key-exists", message
-	case errors.As(err, &deadlock):
+	case errors.As(err, new(*tikverr.ErrDeadlock)):
 		return "aborted", "deadlock: " + message
 	case met != nil: // whatever ended the wait
 		return "lock-timeout", fmt.Sprintf("transaction %d holds the lock on %s", met.LockVersion, escaped(met.Key))
 	case rolledBack.MatchString(message):
 		return "rolled-back", message
 	case errors.Is(err, context.Canceled), errors.Is(err, tikverr.ErrCannotSetNilValue),
-		errors.As(err, &tooOld): // its timestamp is below the safe point of garbage collection
+		errors.As(err, new(*tikverr.ErrGCTooEarly)): // its timestamp is below the safe point of garbage collection
 		return "aborted", message
 	default:
 		return "unavailable", message

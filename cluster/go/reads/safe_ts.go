@@ -47,7 +47,7 @@ func FindSafeReplica(ctx context.Context, kv *txnkv.Client, r *protocol.Request,
 	return probeRegion(ctx, kv, r, answer)
 }
 
-// probeRegion makes one attempt of findSafeReplica, with the regions in the cache.
+// probeRegion makes one attempt of FindSafeReplica, with the regions in the cache.
 //
 // A replica reveals its safe timestamp when it refuses a newer stale read. A leader with a lease serves that read
 // instead, so it is never chosen. The probe uses a timestamp from PD: one of the future could raise a store's max_ts.

@@ -18,6 +18,7 @@ import (
 	"quorumquake.invalid/client-go/access"
 	"quorumquake.invalid/client-go/admin"
 	"quorumquake.invalid/client-go/protocol"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 // recordsQuery is the input. Each step gets StepMs: to connect, to locate the keys, to read the stores, and
@@ -90,19 +91,11 @@ func (q recordsQuery) step() (context.Context, context.CancelFunc) {
 func (q recordsQuery) connect(pd []string, settings access.Settings) (*txnkv.Client, error) {
 	ctx, cancel := q.step()
 	defer cancel()
-	var kv *txnkv.Client
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		kv, err = txnkv.NewClient(pd, settings.TxnOptions()...)
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return kv, err
-	case <-ctx.Done():
+	kv, err := waiting.For(ctx, func() (*txnkv.Client, error) { return txnkv.NewClient(pd, settings.TxnOptions()...) })
+	if err != nil && ctx.Err() != nil {
 		return nil, errors.New("PD did not answer in time")
 	}
+	return kv, err
 }
 
 // locate asks PD for the region of each key. It returns the keys, and by store the reads that fill in their replicas.

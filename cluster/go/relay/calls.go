@@ -66,14 +66,14 @@ func (c *call) forwardMessages() error {
 	for {
 		first, err := c.Next()
 		if err == io.EOF {
-			return c.Forward(c.ctx, oneByOne(nil), c.Answer)
+			return c.Forward(c.ctx, noFrame, c.Answer)
 		} else if err != nil {
 			return err
 		}
 		if !isReachable(c.ctx, c.route.conn) {
 			c.filter(first, lost)
 		} else if kept := c.filter(first, passed); len(kept) > 0 {
-			return c.Forward(c.ctx, startingWith(kept, c.nextPassing), c.Answer)
+			return c.Forward(c.ctx, startingWith([][]byte{kept}, c.nextPassing), c.Answer)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func (c *call) passes(raft, frame []byte, usual fate) bool {
 func (c *call) forwardWhole(form transcript.Form, read func([]byte) (message, bool)) error {
 	first, err := c.Next()
 	if err == io.EOF {
-		return c.Forward(c.ctx, oneByOne(nil), c.Answer)
+		return c.Forward(c.ctx, noFrame, c.Answer)
 	} else if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (c *call) forwardWhole(form transcript.Form, read func([]byte) (message, bo
 	m.record = func(decided fate) { c.record(form, first, decided) }
 	if !isKnown {
 		m.record(passed)
-		return c.Forward(c.ctx, startingWith(first, c.Next), answer)
+		return c.Forward(c.ctx, startingWith([][]byte{first}, c.Next), answer)
 	}
 	return c.forwardByRules(m, first, answer)
 }
@@ -187,9 +187,9 @@ func (c *call) forwardByRules(m message, first []byte, answer func([]byte) error
 		m.record(transcript.Released)
 		ctx, cancel := context.WithTimeout(context.Background(), releasedCallLimit) // the sender may be gone
 		defer cancel()
-		return c.Forward(ctx, oneByOne(frames), answer)
+		return c.Forward(ctx, startingWith(frames, noFrame), answer)
 	}
-	return c.Forward(c.ctx, oneByOne(frames), answer)
+	return c.Forward(c.ctx, startingWith(frames, noFrame), answer)
 }
 
 // answerCheckLeader records an answer, and passes it on.
@@ -200,23 +200,16 @@ func (c *call) answerCheckLeader(request, answer []byte) error {
 	return c.Answer(answer)
 }
 
-func startingWith(first []byte, next func() ([]byte, error)) func() ([]byte, error) {
-	unsent := oneByOne([][]byte{first})
-	return func() ([]byte, error) {
-		if frame, err := unsent(); err == nil {
-			return frame, nil
-		}
-		return next()
-	}
-}
-
-func oneByOne(frames [][]byte) func() ([]byte, error) {
+// startingWith returns a source of frames that yields these first, and then those of `next`.
+func startingWith(frames [][]byte, next func() ([]byte, error)) func() ([]byte, error) {
 	return func() ([]byte, error) {
 		if len(frames) == 0 {
-			return nil, io.EOF
+			return next()
 		}
 		first := frames[0]
 		frames = frames[1:]
 		return first, nil
 	}
 }
+
+func noFrame() ([]byte, error) { return nil, io.EOF }

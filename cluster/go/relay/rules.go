@@ -75,43 +75,39 @@ func (r *rules) areEmpty() bool {
 	return len(r.list) == 0
 }
 
+// find returns the rule with this id, or else an empty rule that is not in force. Its caller holds the lock.
+func (r *rules) find(id int) *rule {
+	if at := slices.IndexFunc(r.list, func(each *rule) bool { return each.ID == id }); at >= 0 {
+		return r.list[at]
+	}
+	return &rule{}
+}
+
 // look returns what a rule has done so far; nothing if there is no such rule.
 func (r *rules) look(id int) tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, each := range r.list {
-		if each.ID == id {
-			return tally{maps.Clone(each.tally.Lost), maps.Clone(each.tally.Held), each.tally.Trigger}
-		}
-	}
-	return tally{}
+	done := r.find(id).tally
+	return tally{maps.Clone(done.Lost), maps.Clone(done.Held), done.Trigger}
 }
 
 // suspend lets further messages pass a rule. It keeps those that it holds, so they arrive after newer ones.
 func (r *rules) suspend(id int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, each := range r.list {
-		if each.ID == id {
-			each.Percent = 0
-		}
-	}
+	r.find(id).Percent = 0
 }
 
 // remove ends a rule, releases the messages that it holds, and returns what it has done.
 func (r *rules) remove(id int) tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for at, each := range r.list {
-		if each.ID == id {
-			for len(each.held) > 0 {
-				each.releaseOldest()
-			}
-			r.list = slices.Delete(r.list, at, at+1)
-			return each.tally
-		}
+	ended := r.find(id)
+	for len(ended.held) > 0 {
+		ended.releaseOldest()
 	}
-	return tally{}
+	r.list = slices.DeleteFunc(r.list, func(each *rule) bool { return each == ended })
+	return ended.tally
 }
 
 // decide applies the oldest rule that matches a message. If the message is held, `release` is called once when it may

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pingcap/kvproto/pkg/errorpb"
@@ -15,6 +16,26 @@ func IsServed(resp *tikvrpc.Response, err error) bool {
 	}
 	regionError, err := resp.GetRegionError()
 	return err == nil && regionError == nil
+}
+
+// KeyErrors returns the errors of keys in an answer: its own, and those of its pairs.
+func KeyErrors(resp *tikvrpc.Response) (failures []*kvrpcpb.KeyError) {
+	var pairs []*kvrpcpb.KvPair
+	switch a := resp.Resp.(type) {
+	case interface{ GetErrors() []*kvrpcpb.KeyError }:
+		return a.GetErrors()
+	case interface{ GetPairs() []*kvrpcpb.KvPair }:
+		pairs = a.GetPairs()
+	case *kvrpcpb.RawScanResponse:
+		pairs = a.GetKvs()
+	}
+	if a, ok := resp.Resp.(interface{ GetError() *kvrpcpb.KeyError }); ok {
+		failures = append(failures, a.GetError())
+	}
+	for _, pair := range pairs {
+		failures = append(failures, pair.Error)
+	}
+	return slices.DeleteFunc(failures, func(failure *kvrpcpb.KeyError) bool { return failure == nil })
 }
 
 // MayHaveTakenEffect reports whether the answer to a prewrite, a commit or a raw write leaves it possible that the
@@ -68,10 +89,5 @@ func MayCommit(commits []any) bool {
 			all = append([][]byte{prewrite.PrimaryLock}, prewrite.Secondaries...)
 		}
 	}
-	for _, key := range all {
-		if !prewritten[string(key)] {
-			return false
-		}
-	}
-	return all != nil
+	return all != nil && !slices.ContainsFunc(all, func(key []byte) bool { return !prewritten[string(key)] })
 }

@@ -12,6 +12,7 @@ import (
 	"quorumquake.invalid/client-go/access"
 	"quorumquake.invalid/client-go/admin"
 	"quorumquake.invalid/client-go/protocol"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 const renewalPause = 5 * time.Second // longer than a resolve, so that none still uses the old client after it
@@ -47,40 +48,18 @@ func (r *resolver) resolve(c call, ctx context.Context) reply {
 		r.renew(c.Members)
 		return reply{Outcome: served, LockState: "untried"}
 	}
-	state := "untried"
-	now, err := within(ctx, func() (uint64, error) { return client.GetTimestamp(ctx) })
-	if err == nil {
-		var isAlive bool
-		isAlive, err = within(ctx, func() (bool, error) { return admin.ResolveKey(ctx, client, txnlock.NewLock(&lock), now) })
-		switch {
-		case err != nil:
-			state = "undecided"
-		case isAlive:
-			state = "alive"
-		default:
-			state = "resolved"
-		}
-	}
+	now, err := waiting.For(ctx, func() (uint64, error) { return client.GetTimestamp(ctx) })
 	if err != nil {
 		r.renew(c.Members)
-		return reply{Outcome: served, LockState: state, Error: protocol.OneLine(err)}
+		return reply{Outcome: served, LockState: "untried", Error: protocol.OneLine(err)}
 	}
-	return reply{Outcome: served, LockState: state}
-}
-
-// within returns the result of a function, or an error as soon as the context ends.
-func within[T any](ctx context.Context, work func() (T, error)) (none T, _ error) {
-	var result T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		result, err = work()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return result, err
-	case <-ctx.Done():
-		return none, ctx.Err()
+	resolve := func() (bool, error) { return admin.ResolveKey(ctx, client, txnlock.NewLock(&lock), now) }
+	switch isAlive, err := waiting.For(ctx, resolve); {
+	case err != nil:
+		r.renew(c.Members)
+		return reply{Outcome: served, LockState: "undecided", Error: protocol.OneLine(err)}
+	case isAlive:
+		return reply{Outcome: served, LockState: "alive"}
 	}
+	return reply{Outcome: served, LockState: "resolved"}
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"strings"
 	"sync"
 
@@ -46,36 +45,29 @@ type task struct {
 // Cache keeps answers for all clients of a process, as a server of TiDB does. Its zero value is ready.
 type Cache struct {
 	mu      sync.Mutex
-	answers recent.Map[*cached]
+	answers recent.Map[string, *cached]
 }
 
 type cached struct {
-	key        string
 	region, ts uint64
 	answer     *coprocessor.Response
-}
-
-func hashOf(key string) uint64 {
-	hash := fnv.New64a()
-	hash.Write([]byte(key))
-	return hash.Sum64()
 }
 
 // find returns the answer that may be offered: one of the same region, and of a timestamp that is not newer.
 func (c *Cache) find(key string, region, ts uint64) *cached {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old, ok := c.answers.Get(hashOf(key)); ok && old.key == key && old.region == region && old.ts <= ts {
+	if old, ok := c.answers.Get(key); ok && old.region == region && old.ts <= ts {
 		return old
 	}
 	return nil
 }
 
-func (c *Cache) keep(entry *cached) {
+func (c *Cache) keep(key string, entry *cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.answers.Size = cachedAnswers
-	c.answers.Use(hashOf(entry.key), entry)
+	c.answers.Use(key, entry)
 }
 
 // exchange is a request for a task.
@@ -112,7 +104,7 @@ func (e *exchange) accept(answer *coprocessor.Response) (Part, error) {
 	case answer.IsCacheHit:
 		answer, cachedAt = e.offered.answer, e.offered.ts
 	case e.query.Cache && answer.CanBeCached && answer.CacheLastVersion > 0 && len(answer.Data) > 0:
-		e.cache.keep(&cached{e.key, e.region, e.request.StartTs, answer})
+		e.cache.keep(e.key, &cached{e.region, e.request.StartTs, answer})
 	}
 	read := e.ranges
 	if page := answer.Range; page != nil && e.query.Desc {

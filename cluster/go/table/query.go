@@ -131,8 +131,7 @@ func (q *Query) executors() []*tipb.Executor {
 	}
 	if q.Kind == "lookup" {
 		const accountOffset = 1
-		parent := uint32(len(all) + 1)
-		all[len(all)-1].ParentIdx = &parent
+		all[len(all)-1].ParentIdx = new(uint32(len(all) + 1))
 		lookup := &tipb.IndexLookUp{IndexHandleOffsets: []uint32{accountOffset}}
 		all = append(all, q.tableScan(len(rowTypes)), &tipb.Executor{Tp: tipb.ExecType_TypeIndexLookUp, IndexLookup: lookup})
 	}

@@ -13,6 +13,7 @@ import (
 	"quorumquake.invalid/client-go/faults"
 	"quorumquake.invalid/client-go/forward"
 	"quorumquake.invalid/client-go/rpc"
+	"quorumquake.invalid/client-go/waiting"
 )
 
 const reopenPause = 50 * time.Millisecond // a front always accepts, so a library would reopen a broken stream without rest
@@ -53,10 +54,7 @@ func (t *Tap) passBatches(caller context.Context, store string, c *forward.Call)
 	<-ctx.Done()
 	time.AfterFunc(faults.LateBound, func() { end(nil) })
 	if lasting.Err() != nil {
-		select {
-		case <-time.After(reopenPause):
-		case <-caller.Done():
-		}
+		_ = waiting.Sleep(caller, reopenPause)
 	}
 	return context.Cause(ctx)
 }

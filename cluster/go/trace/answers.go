@@ -79,10 +79,9 @@ func answerOf(resp *tikvrpc.Response, err error) (a storeAnswer) {
 
 // variantOf returns the name of the first message inside an error of kvproto; empty if it has only a text.
 func variantOf(failure any) string {
-	fields := reflect.ValueOf(failure).Elem()
-	for i := range fields.NumField() {
-		if field := fields.Field(i); field.Kind() == reflect.Pointer && !field.IsNil() {
-			return fields.Type().Field(i).Name
+	for field, value := range reflect.ValueOf(failure).Elem().Fields() {
+		if value.Kind() == reflect.Pointer && !value.IsNil() {
+			return field.Name
 		}
 	}
 	return ""
@@ -160,7 +159,7 @@ func (e *Entry) putAnswer(a *storeAnswer) {
 	fields.Text("detail", withoutData(a.detail))
 	fields.Text("action", a.action)
 	fields.Text("status", a.status)
-	packed.PutList(&fields, "locks", firstLocks(a.locks), e.appendLock)
+	fields.List("locks", firstLocks(a.locks), e.appendLock)
 	fields.Number("commit_ts", a.commitTS)
 	fields.Number("min_commit_ts", a.minCommitTS)
 	fields.Number("conflict_ts", a.conflictTS)

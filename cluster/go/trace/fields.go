@@ -70,11 +70,11 @@ func (a Attempt) entryOf(store string, req *tikvrpc.Request) *Entry {
 	e.Number("version", req.RegionEpoch.GetVersion())
 	e.Number("conf_ver", req.RegionEpoch.GetConfVer())
 	e.putKeys(info.Keys)
-	packed.PutList(&e.Map, "modes", modesOf(req), msgp.AppendString)
+	e.List("modes", modesOf(req), msgp.AppendString)
 	e.putArguments(req.Req)
-	packed.PutList(&e.Map, "ignored_locks", firstLocks(req.ResolvedLocks), msgp.AppendUint64)
-	packed.PutList(&e.Map, "committed_locks", firstLocks(req.CommittedLocks), msgp.AppendUint64)
-	packed.PutList(&e.Map, "faults", a.faults, func(out []byte, f tracedFault) []byte {
+	e.List("ignored_locks", firstLocks(req.ResolvedLocks), msgp.AppendUint64)
+	e.List("committed_locks", firstLocks(req.CommittedLocks), msgp.AppendUint64)
+	e.List("faults", a.faults, func(out []byte, f tracedFault) []byte {
 		return msgp.AppendInt64(msgp.AppendString(msgp.AppendArrayHeader(out, 2), f.name), f.took.Milliseconds())
 	})
 	if a.from.Process != nil {
@@ -182,7 +182,7 @@ func (e *Entry) putKeys(keys [][]byte) {
 			listed, room = append(listed, key), room-len(key)
 		}
 	}
-	packed.PutList(&e.Map, "keys", listed, msgp.AppendBytes)
+	e.List("keys", listed, msgp.AppendBytes)
 	e.Number("more_keys", uint64(len(keys)-len(listed)))
 }
 

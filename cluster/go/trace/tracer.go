@@ -63,8 +63,8 @@ type Tracer struct {
 	buffer   *Buffer
 	isTapped bool
 	mu       sync.Mutex
-	byStart  recent.Map[*Sender] // the transactions by their start_ts
-	byOwner  recent.Map[*Sender] // by the start_ts of a lock's owner, the last sender that has met its lock
+	byStart  recent.Map[uint64, *Sender] // the transactions by their start_ts
+	byOwner  recent.Map[uint64, *Sender] // by the start_ts of a lock's owner, the last sender that has met its lock
 }
 
 // NewTracer returns a tracer that writes to the buffer, or nil if there is none.
@@ -72,7 +72,7 @@ func NewTracer(buffer *Buffer, isTapped bool) *Tracer {
 	if buffer == nil {
 		return nil
 	}
-	none := recent.Map[*Sender]{Size: keptSenders}
+	none := recent.Map[uint64, *Sender]{Size: keptSenders}
 	return &Tracer{buffer: buffer, isTapped: isTapped, byStart: none, byOwner: none}
 }
 
@@ -83,7 +83,7 @@ func (t *Tracer) Begin(from *Sender) {
 	}
 }
 
-func (t *Tracer) remember(senders *recent.Map[*Sender], ts uint64, from *Sender) {
+func (t *Tracer) remember(senders *recent.Map[uint64, *Sender], ts uint64, from *Sender) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	senders.Use(ts, from)

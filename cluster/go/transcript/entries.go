@@ -188,13 +188,13 @@ func appendEntry(v packed.Values, e entry) packed.Values {
 	c := e.command
 	v = v.Array(4).Numbers(e.index, e.term, e.hash)
 	v = v.Array(10).Text(c.kind).Numbers(c.epoch.GetVersion(), c.epoch.GetConfVer())
-	v = packed.List(v, c.locks, appendLock)
-	v = packed.List(v, c.writes, appendWrite)
+	v = v.List(c.locks, appendLock)
+	v = v.List(c.writes, appendWrite)
 	v = appendRegion(v.Flag(c.isOnePhase).Numbers(c.index), c.other)
-	v = packed.List(v, c.newRegions, func(v packed.Values, r newRegion) packed.Values {
+	v = v.List(c.newRegions, func(v packed.Values, r newRegion) packed.Values {
 		return v.Array(4).Numbers(r.id).Bytes(r.start).Bytes(r.end).Array(len(r.peers)).Numbers(r.peers...)
 	})
-	return packed.List(v, c.changes, func(v packed.Values, change *raft_cmdpb.ChangePeerRequest) packed.Values {
+	return v.List(c.changes, func(v packed.Values, change *raft_cmdpb.ChangePeerRequest) packed.Values {
 		return v.Array(2).Numbers(uint64(change.GetChangeType()), change.GetPeer().GetId())
 	})
 }

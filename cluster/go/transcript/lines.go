@@ -146,7 +146,7 @@ func appendLine(v packed.Values, s sighting, l line) packed.Values {
 	v = v.Array(19).Numbers(s.time).Text(l.kind).Numbers(uint64(s.fate)).Text(s.From + ">" + s.To)
 	v = v.Numbers(l.region, l.sender, l.receiver, l.term, l.epoch.GetVersion(), l.epoch.GetConfVer())
 	v = v.Numbers(l.index, l.logTerm, l.commit).Flag(l.reject).Numbers(l.hint)
-	v = packed.List(v, l.entries, appendEntry).Bytes(l.readID).Numbers(l.safeTS)
+	v = v.List(l.entries, appendEntry).Bytes(l.readID).Numbers(l.safeTS)
 	return appendRegion(v, l.state)
 }
 
@@ -155,7 +155,7 @@ func appendRegion(v packed.Values, r *metapb.Region) packed.Values {
 		return v.Nil()
 	}
 	v = v.Array(6).Numbers(r.Id, r.RegionEpoch.GetVersion(), r.RegionEpoch.GetConfVer()).Bytes(r.StartKey).Bytes(r.EndKey)
-	return packed.List(v, r.Peers, func(v packed.Values, peer *metapb.Peer) packed.Values {
+	return v.List(r.Peers, func(v packed.Values, peer *metapb.Peer) packed.Values {
 		return v.Array(2).Numbers(peer.Id, uint64(peer.Role))
 	})
 }

@@ -2,6 +2,7 @@
 package witness
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -63,10 +64,10 @@ func (w *Witness) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInter
 	}
 }
 
-// FaultPlan implements faults.Owner.
+// FaultPlan returns the plan by which package faults disturbs the requests.
 func (w *Witness) FaultPlan() *faults.Plan { return &w.Plan }
 
-// SentBy tells the trace who sends the requests.
+// SentBy returns the sender of the requests, for the trace.
 func (w *Witness) SentBy() *trace.Sender { return w.Sender }
 
 // NoteUnanswered records a prewrite or commit that may take effect, but whose answer a fault withholds.
@@ -84,28 +85,13 @@ func (w *Witness) Report(answer *protocol.Reply, isLast bool) { answer.Faults = 
 // noteLock records the lock that a read, prewrite or lock request has met, or that it met none. It ignores other
 // requests, such as the status checks by which client-go resolves that lock.
 func (w *Witness) noteLock(resp *tikvrpc.Response) {
-	var failures []*kvrpcpb.KeyError
 	switch r := resp.Resp.(type) {
-	case *kvrpcpb.GetResponse:
-		failures = append(failures, r.Error)
-	case *kvrpcpb.BatchGetResponse:
-		failures = append(failures, r.Error)
-		for _, pair := range r.Pairs {
-			failures = append(failures, pair.Error)
-		}
 	case *coprocessor.Response:
-		failures = append(failures, &kvrpcpb.KeyError{Locked: r.Locked})
-	case *kvrpcpb.PrewriteResponse:
-		failures = r.Errors
-	case *kvrpcpb.PessimisticLockResponse:
-		failures = r.Errors
-	default:
-		return
-	}
-	w.lock = nil
-	for _, failure := range failures {
-		if failure.GetLocked() != nil {
-			w.lock = failure.Locked
+		w.lock = r.Locked
+	case *kvrpcpb.GetResponse, *kvrpcpb.BatchGetResponse, *kvrpcpb.PrewriteResponse, *kvrpcpb.PessimisticLockResponse:
+		w.lock = nil
+		for _, failure := range rpc.KeyErrors(resp) {
+			w.lock = cmp.Or(failure.GetLocked(), w.lock)
 		}
 	}
 }
