@@ -5,16 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from quorumquake.harness.records.commits import Attempt, Outcome
-from quorumquake.harness.records.fuzz.steps import (
-    ABSENT,
-    READS,
-    SCANS,
-    UNDONE,
-    WRITES,
-    Step,
-    StepOutcome,
-    Trace,
-)
+from quorumquake.harness.records.fuzz.steps import ABSENT, READS, SCANS, UNDONE, WRITES, Step, StepOutcome, Trace
 
 
 @dataclass

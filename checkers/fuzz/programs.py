@@ -35,16 +35,7 @@ import msgspec
 from quorumquake.checkers.fuzz.lost_locks import LOST_LOCK, find_lost_lock
 from quorumquake.checkers.fuzz.program_replay import ProgramTxn, ReturnedValue, replay
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.records.fuzz.steps import (
-    ABSENT,
-    INITIAL,
-    LOCKS,
-    OLD,
-    READS,
-    SCANS,
-    StepOutcome,
-    Trace,
-)
+from quorumquake.harness.records.fuzz.steps import ABSENT, INITIAL, LOCKS, OLD, READS, SCANS, StepOutcome, Trace
 lazy from quorumquake.checkers.feed.of_programs import judge_streams
 
 CHECKER: Final = "fuzz"

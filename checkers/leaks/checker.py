@@ -12,16 +12,7 @@ from typing import Final, Literal, NamedTuple
 from quorumquake.harness.core.text import duration, length, listed, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.records.leaks import (
-    HOLDINGS,
-    NO_GAUGE,
-    REPLICAS,
-    SNAPSHOTS,
-    Entry,
-    Idle,
-    Leaks,
-    Reading,
-)
+from quorumquake.harness.records.leaks import HOLDINGS, NO_GAUGE, REPLICAS, SNAPSHOTS, Entry, Idle, Leaks, Reading
 from quorumquake.harness.records.usage import MEASURES, Usage
 
 FEWEST_READINGS: Final = 5

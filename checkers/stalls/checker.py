@@ -8,14 +8,7 @@ from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.stalls.availability import Availability
-from quorumquake.checkers.stalls.explain import (
-    describe_look,
-    describe_probes,
-    explain,
-    facts_of,
-    name_of,
-    summary_of,
-)
+from quorumquake.checkers.stalls.explain import describe_look, describe_probes, explain, facts_of, name_of, summary_of
 from quorumquake.checkers.stalls.sweeps import Stall, StallFinder
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike

@@ -10,14 +10,7 @@ import functools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
-from quorumquake.cluster.api import (
-    ASPECTS,
-    Capability,
-    Cut,
-    Degradation,
-    Evidence,
-    Link,
-)
+from quorumquake.cluster.api import ASPECTS, Capability, Cut, Degradation, Evidence, Link
 from quorumquake.cluster.linux import netfilter, shaping
 from quorumquake.cluster.linux.degradation_proof import measure_degradation, measure_links
 from quorumquake.cluster.linux.links import CUT_S, LinkResult, probe_links

@@ -5,15 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.request_model.records import (
-    PESSIMISTIC,
-    Lock,
-    Records,
-    Refused,
-    Write,
-    conflict,
-    message,
-)
+from quorumquake.cluster.request_model.records import PESSIMISTIC, Lock, Records, Refused, Write, conflict, message
 from quorumquake.harness.records.fuzz.requests import Message
 
 

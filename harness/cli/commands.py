@@ -10,11 +10,7 @@ import msgspec
 
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.stored_run import read_results
-from quorumquake.harness.cli.run_printing import (
-    announce_load,
-    print_plan,
-    run_and_print,
-)
+from quorumquake.harness.cli.run_printing import announce_load, print_plan, run_and_print
 from quorumquake.harness.config.capabilities.epochs import EpochOptions
 from quorumquake.harness.config.command_options import DETAILED_OUTPUT, ONLY_FOR_REAL_RUNS, output_of
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed

@@ -11,10 +11,7 @@ from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.check.memory_estimate import notice, warn_about_memory
 from quorumquake.harness.check.verdicts import Report, ignore, search_deadline
 from quorumquake.harness.config.command_options import HistoryOptions
-from quorumquake.harness.core.errors import (
-    ExitCode,
-    harmless,
-)
+from quorumquake.harness.core.errors import ExitCode, harmless
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run

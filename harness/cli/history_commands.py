@@ -25,12 +25,7 @@ from quorumquake.harness.config.command_options import CheckOptions, HistoryOpti
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import options_of
 from quorumquake.harness.config.options import ADVISORY
-from quorumquake.harness.core.errors import (
-    ExitCode,
-    UsageError,
-    describe,
-    worst_code,
-)
+from quorumquake.harness.core.errors import ExitCode, UsageError, describe, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import exit_code
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at

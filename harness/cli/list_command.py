@@ -7,9 +7,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.check.stored_run import read_results
-from quorumquake.harness.config.options import (
-    RUN,
-)
+from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder

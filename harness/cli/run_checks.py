@@ -11,12 +11,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import (
-    EnvironmentFailure,
-    ExitCode,
-    UsageError,
-    worst_code,
-)
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of

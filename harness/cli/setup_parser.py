@@ -6,22 +6,11 @@ from typing import Any, Final
 
 import click
 
-from quorumquake.harness.cli.click_options import (
-    CONFIG,
-    takes,
-    with_shared,
-)
+from quorumquake.harness.cli.click_options import CONFIG, takes, with_shared
 from quorumquake.harness.cli.help_layout import Command, CommandGroup
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
 from quorumquake.harness.config.option_types import text
-from quorumquake.harness.config.options import (
-    ACCESS,
-    CERTIFICATES,
-    HOSTS,
-    OUTPUT,
-    RUN,
-    run_options,
-)
+from quorumquake.harness.config.options import ACCESS, CERTIFICATES, HOSTS, OUTPUT, RUN, run_options
 from quorumquake.harness.core.errors import ExitCode, UsageError
 lazy from quorumquake.harness.cli import build_client as build_command
 lazy from quorumquake.harness.cli import hosts_commands, key_commands

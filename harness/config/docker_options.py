@@ -6,19 +6,8 @@ from typing import Final
 
 from quorumquake.harness.config.deployment import TOPOLOGY, Deployment, Labels, Sites
 from quorumquake.harness.config.image_names import image_name, image_tag
-from quorumquake.harness.config.option_table import (
-    NEW,
-    cluster_option,
-    docker_option,
-)
-from quorumquake.harness.config.option_types import (
-    FILE,
-    FLAG,
-    SETTINGS,
-    SUBNET,
-    choice,
-    whole_number,
-)
+from quorumquake.harness.config.option_table import NEW, cluster_option, docker_option
+from quorumquake.harness.config.option_types import FILE, FLAG, SETTINGS, SUBNET, choice, whole_number
 from quorumquake.harness.config.placement import PRIORITIES, RULES, PlacementRules, Priorities
 from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 

@@ -12,14 +12,7 @@ from quorumquake.harness.config.cluster_choice import NO_CLUSTER, ClusterChoice,
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.option_types import OptionType, choice, text, whole_number
-from quorumquake.harness.config.options import (
-    CLIENT,
-    IN_FILE,
-    RUN,
-    RUNNING_CODE,
-    SERVERS,
-    without_programs,
-)
+from quorumquake.harness.config.options import CLIENT, IN_FILE, RUN, RUNNING_CODE, SERVERS, without_programs
 from quorumquake.harness.config.server_settings import joined_settings
 from quorumquake.harness.config.toml_file import parse_toml, read_text, read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name

@@ -11,11 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import ClusterChoice
-from quorumquake.harness.config.option_types import (
-    NONE,
-    SETTINGS,
-    OptionType,
-)
+from quorumquake.harness.config.option_types import NONE, SETTINGS, OptionType
 lazy from quorumquake.harness.config.public_options import public_value
 
 # What an option may need.

@@ -15,14 +15,7 @@ import msgspec
 
 from quorumquake.harness.core.encoding import UTF_16, decode
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import (
-    NAME,
-    TOML_KEY,
-    TOML_NESTING,
-    TOML_SIZE,
-    TOML_TABLES,
-    read_bytes,
-)
+from quorumquake.harness.core.input_limits import NAME, TOML_KEY, TOML_NESTING, TOML_SIZE, TOML_TABLES, read_bytes
 
 _BEYOND_INTEGERS: Final = 2**63  # TOML's integers have 64 bits
 

@@ -12,13 +12,7 @@ from quorumquake.harness.drill.shifts import RELEVANT_SHARE, RISK
 from quorumquake.harness.drill.verdict import loss_phrase
 from quorumquake.reports.document.publish import publish
 from quorumquake.reports.drill.comparison import comparison_document
-from quorumquake.reports.drill.result import (
-    ChangedSetting,
-    ComparedFailure,
-    DrillComparison,
-    DrillResult,
-    DrillSide,
-)
+from quorumquake.reports.drill.result import ChangedSetting, ComparedFailure, DrillComparison, DrillResult, DrillSide
 
 _NAMED: Final = 3  # rows in a headline
 

@@ -15,13 +15,7 @@ from quorumquake.harness.drill.shifts import Tested, judge_shift
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Row, title_among
 from quorumquake.reports.drill.columns import COLUMNS
-from quorumquake.reports.drill.result import (
-    ComparedFailure,
-    ComparedFigure,
-    DrillResult,
-    Judgement,
-    Summary,
-)
+from quorumquake.reports.drill.result import ComparedFailure, ComparedFigure, DrillResult, Judgement, Summary
 from quorumquake.reports.drill.summary import amount_words, figures_of, rows_of, summary_of
 from quorumquake.reports.statistics.rank_test import can_differ
 

@@ -26,16 +26,7 @@ from quorumquake.harness.core.generators import (
 from quorumquake.harness.core.interfaces import PENDING, Context, Generator
 from quorumquake.harness.core.op import EPOCH, FINAL, INFO, INVOKE, NEMESIS, OK, PART, READ, SET_UP, Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.epochs.upkeep import (
-    POLL_NS,
-    Rereads,
-    Task,
-    UntilOk,
-    in_epoch,
-    once,
-    sooner,
-    wait_until,
-)
+from quorumquake.harness.epochs.upkeep import POLL_NS, Rereads, Task, UntilOk, in_epoch, once, sooner, wait_until
 from quorumquake.workloads.parts.epochs import InEpochs
 
 OVERRUN: Final = 100_000  # operations that an epoch may have beyond its size while the set-up of the next one fails

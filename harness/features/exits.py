@@ -18,14 +18,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.exits import read_exits
-from quorumquake.reports.document.model import (
-    Block,
-    Code,
-    Level,
-    Paragraph,
-    Section,
-    folded,
-)
+from quorumquake.reports.document.model import Block, Code, Level, Paragraph, Section, folded
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.verdicts import describe_equal, exits_in
 

@@ -25,12 +25,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.library import Mistake
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Code,
-    Paragraph,
-    Section,
-    folded,
-)
+from quorumquake.reports.document.model import Code, Paragraph, Section, folded
 from quorumquake.reports.statistics.overview import Overview
 
 

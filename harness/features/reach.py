@@ -17,9 +17,7 @@ from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Section,
-)
+from quorumquake.reports.document.model import Section
 from quorumquake.reports.sections.reach import reach_section
 from quorumquake.reports.statistics.overview import Overview
 

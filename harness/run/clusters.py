@@ -41,14 +41,7 @@ from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.tested_system import SystemUnderTest, system_of
 from quorumquake.nemesis.name_hints import require_nemeses
 from quorumquake.nemesis.own_faults import OWN
-from quorumquake.nemesis.registry import (
-    ALL,
-    NEMESES,
-    SETS,
-    changes_clocks,
-    restarts_servers,
-    takes_stores_away,
-)
+from quorumquake.nemesis.registry import ALL, NEMESES, SETS, changes_clocks, restarts_servers, takes_stores_away
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
 lazy from quorumquake.cluster.linux import loop_disk
 lazy from quorumquake.cluster.tikv_in_docker import cluster as in_docker

@@ -24,12 +24,7 @@ from quorumquake.harness.run.fault_selection import opening_of
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.outage_schedule import draw_with_outages
-from quorumquake.nemesis.registry import (
-    FAULTS,
-    RAFT,
-    Selection,
-    names_of,
-)
+from quorumquake.nemesis.registry import FAULTS, RAFT, Selection, names_of
 from quorumquake.nemesis.scenario_notes import has_drawn_time, scenario_notes
 from quorumquake.nemesis.schedule import (
     DrillPlan,

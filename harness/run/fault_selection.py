@@ -15,10 +15,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import OUTAGE, needs_disks, nemesis_row
-from quorumquake.harness.run.clusters import (
-    offer_of,
-    timers_for,
-)
+from quorumquake.harness.run.clusters import offer_of, timers_for
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.outage_schedule import cycle_s
 from quorumquake.nemesis.registry import (

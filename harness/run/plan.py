@@ -17,12 +17,7 @@ from quorumquake.checkers.run.coverage import modes_missed
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.library import (
-    CLIENT_GO,
-    Driver,
-    describe_library,
-    require_access,
-)
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO, Driver, describe_library, require_access
 from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.capabilities import owners_of
@@ -60,9 +55,7 @@ from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.stored.options import with_todays_names
 from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import ALL, DEEP, Selection
-from quorumquake.nemesis.schedule import (
-    Schedule,
-)
+from quorumquake.nemesis.schedule import Schedule
 from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.modes import MIXED_COMMITS, Modes
 from quorumquake.workloads.parts.registry import make_workload, traits_of

@@ -17,14 +17,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec, write_
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.errors import (
-    EarlyStop,
-    EnvironmentFailure,
-    ExitCode,
-    FaultsLeft,
-    describe,
-    worst_code,
-)
+from quorumquake.harness.core.errors import EarlyStop, EnvironmentFailure, ExitCode, FaultsLeft, describe, worst_code
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.feature.rare_hooks import SavesEvidence

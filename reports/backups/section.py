@@ -8,16 +8,7 @@ from quorumquake.checkers.backups.checker import NAME, restore_text
 from quorumquake.harness.core.text import count, duration, instant, upper_first
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Block,
-    Bullets,
-    Figure,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    folded,
-)
+from quorumquake.reports.document.model import Block, Bullets, Figure, Paragraph, Row, Section, Table, folded
 from quorumquake.reports.figures.lag import lag_figure
 from quorumquake.reports.statistics.overview import Overview
 

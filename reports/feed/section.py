@@ -8,13 +8,7 @@ from quorumquake.checkers.feed.checker import NAME
 from quorumquake.harness.core.text import count, duration
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Block,
-    Figure,
-    Paragraph,
-    Section,
-    folded,
-)
+from quorumquake.reports.document.model import Block, Figure, Paragraph, Section, folded
 from quorumquake.reports.figures.lag import lag_figure
 from quorumquake.reports.statistics.overview import Overview
 

@@ -11,15 +11,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.costs import Costs, costs_of
 from quorumquake.harness.records.drill.table import Table
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Block,
-    Command,
-    Fact,
-    Level,
-    Note,
-    Paragraph,
-    Section,
-)
+from quorumquake.reports.document.model import Block, Command, Fact, Level, Note, Paragraph, Section
 from quorumquake.reports.drill.gist import gist_of
 from quorumquake.reports.drill.lines import Line
 from quorumquake.reports.drill.result import Repeat

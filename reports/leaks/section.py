@@ -16,16 +16,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaks import HOLDINGS, USAGE
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.usage import IN_BYTES, MEASURES, Usage
-from quorumquake.reports.document.model import (
-    Block,
-    Fact,
-    Figure,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    folded,
-)
+from quorumquake.reports.document.model import Block, Fact, Figure, Paragraph, Row, Section, Table, folded
 from quorumquake.reports.figures import plots
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.advisory import finding_sentence

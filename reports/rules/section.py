@@ -8,18 +8,7 @@ from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.text import count, instant
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Block,
-    Code,
-    Level,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    Text,
-    facts,
-    folded,
-)
+from quorumquake.reports.document.model import Block, Code, Level, Paragraph, Row, Section, Table, Text, facts, folded
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.words.advisory import rule_heading
 

@@ -3,10 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorumquake.harness.core.text import (
-    count,
-    lower_first,
-)
+from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.panic_words import split_backtrace
 from quorumquake.harness.records.results import Results

@@ -6,9 +6,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.models import VISIBLE
-from quorumquake.harness.core.text import (
-    escaped,
-)
+from quorumquake.harness.core.text import escaped
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.terminal.console import as_json

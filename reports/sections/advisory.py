@@ -1,11 +1,7 @@
 """The plainest section for an advisory check."""
 
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Paragraph,
-    Section,
-    folded,
-)
+from quorumquake.reports.document.model import Paragraph, Section, folded
 from quorumquake.reports.words.advisory import finding_sentence
 
 

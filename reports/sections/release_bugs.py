@@ -5,14 +5,7 @@ from collections.abc import Sequence
 from quorumquake.harness.core.known import link_label
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.records.release_bugs import Build, KnownBug, known_bugs
-from quorumquake.reports.document.model import (
-    Level,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    Text,
-)
+from quorumquake.reports.document.model import Level, Paragraph, Row, Section, Table, Text
 from quorumquake.reports.words.release_bugs import bugs_line, by_certainty, method_words
 
 

@@ -11,13 +11,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.document.model import (
-    Figure,
-    Level,
-    Paragraph,
-    Section,
-    folded,
-)
+from quorumquake.reports.document.model import Figure, Level, Paragraph, Section, folded
 from quorumquake.reports.figures import plots
 from quorumquake.reports.stalls.words import probe_gist
 from quorumquake.reports.statistics.overview import Overview

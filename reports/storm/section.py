@@ -8,16 +8,7 @@ from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.storm.entries import RangeProgram, read_storm
-from quorumquake.reports.document.model import (
-    Block,
-    Level,
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    Text,
-    folded,
-)
+from quorumquake.reports.document.model import Block, Level, Paragraph, Row, Section, Table, Text, folded
 from quorumquake.reports.statistics.overview import Overview
 
 _SHOWN: Final = 10  # suspects

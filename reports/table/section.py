@@ -10,13 +10,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.reach import ENGINE_READS
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.table.selects import KIND_WORDS, TABLE
-from quorumquake.reports.document.model import (
-    Paragraph,
-    Row,
-    Section,
-    Table,
-    folded,
-)
+from quorumquake.reports.document.model import Paragraph, Row, Section, Table, folded
 from quorumquake.reports.statistics.overview import Overview
 
 _ANSWERS: Final = (

@@ -6,12 +6,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.client_library import (
-    CLIENT_CHECKERS,
-    CLIENT_LIBRARY,
-    FALSE_FAILURE,
-    REPEATED_WRITE,
-)
+from quorumquake.checkers.client_library import CLIENT_CHECKERS, CLIENT_LIBRARY, FALSE_FAILURE, REPEATED_WRITE
 from quorumquake.checkers.incidents.gist import further_crashes, gist
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage

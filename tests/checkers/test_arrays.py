@@ -5,13 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.checkers.arrays import (
-    last_of_chains,
-    numbered,
-    running_maximum,
-    running_total,
-    sorted_with_order,
-)
+from quorumquake.checkers.arrays import last_of_chains, numbered, running_maximum, running_total, sorted_with_order
 from tests.support.properties import examples
 
 SMALL = st.lists(st.integers(-3, 3), max_size=12)

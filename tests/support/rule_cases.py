@@ -3,15 +3,7 @@
 A case gets a region and a ``twist``. Without a twist it breaks its rule; each of its twists makes the record sound.
 """
 
-from quorumquake.harness.history.store_message import (
-    ADD_LEARNER,
-    ADD_VOTER,
-    HELD,
-    LOST,
-    REMOVE,
-    Lock,
-    Write,
-)
+from quorumquake.harness.history.store_message import ADD_LEARNER, ADD_VOTER, HELD, LOST, REMOVE, Lock, Write
 from tests.support.wire import A, B, M, Raft, Wire, Z
 
 BREAKING = {}  # the rule of each case

@@ -7,12 +7,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorumquake.workloads.parts.bank_record import (
-    AccountKeys,
-    AccountRecord,
-    CorruptRecord,
-    RecordCodec,
-)
+from quorumquake.workloads.parts.bank_record import AccountKeys, AccountRecord, CorruptRecord, RecordCodec
 
 numbers = st.integers(0, 2**53)
 records = st.builds(

@@ -19,13 +19,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.config.option_table import SIM
 from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunSpec
-from quorumquake.harness.core.errors import (
-    ExitCode,
-    QuorumquakeError,
-    UsageError,
-    describe,
-    worst_code,
-)
+from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.explore.rounds.aiming import describe_aims
 from quorumquake.harness.explore.rounds.catalogue import sort_of

@@ -1,12 +1,6 @@
 import pytest
 
-from quorumquake.checkers.bank.columns import (
-    BANK_ENCODER,
-    FINAL,
-    OLD_SNAPSHOT,
-    PESSIMISTIC,
-    READ_LATER,
-)
+from quorumquake.checkers.bank.columns import BANK_ENCODER, FINAL, OLD_SNAPSHOT, PESSIMISTIC, READ_LATER
 from quorumquake.harness.core.op import Op
 
 TRANSFER = {"id": 3, "from": 1, "to": 2, "amount": 4, "mode": "pessimistic"}

@@ -9,12 +9,7 @@ import numpy as np
 import pytest
 
 from quorumquake.checkers.outages.writes import Layout
-from quorumquake.checkers.run.write_outages import (
-    WRITE_OUTAGE,
-    write_outage_details,
-    write_outage_in,
-    writes_by_region,
-)
+from quorumquake.checkers.run.write_outages import WRITE_OUTAGE, write_outage_details, write_outage_in, writes_by_region
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op

@@ -13,14 +13,7 @@ from quorumquake.checkers.models import (
     VISIBLE,
     stronger,
 )
-from tests.checkers.txn.brute import (
-    counting,
-    realtime_order,
-    serializable,
-    snapshot_isolation,
-    transactions,
-    verdicts,
-)
+from tests.checkers.txn.brute import counting, realtime_order, serializable, snapshot_isolation, transactions, verdicts
 from tests.checkers.txn.txn_sim import NAMES, Chaos, guesses
 from tests.checkers.txn.txns import judge
 from tests.support import properties

@@ -4,10 +4,7 @@ import json
 
 import pytest
 
-from quorumquake.cluster.api import (
-    INJECTIONS,
-    Node,
-)
+from quorumquake.cluster.api import INJECTIONS, Node
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams

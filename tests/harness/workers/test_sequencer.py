@@ -22,14 +22,7 @@ from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.system.children import frame
 from quorumquake.harness.workers import connection as connection_module
 from quorumquake.harness.workers.connection import WorkerConnection
-from quorumquake.harness.workers.messages import (
-    ClientClosed,
-    Close,
-    Do,
-    OpDone,
-    Report,
-    encode,
-)
+from quorumquake.harness.workers.messages import ClientClosed, Close, Do, OpDone, Report, encode
 from quorumquake.harness.workers.pool import PER_WORKER, WorkerPool
 from quorumquake.harness.workers.sequencer import Sequencer
 from tests.harness.workers.badly_behaved import BadlyBehaved

@@ -18,15 +18,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from tests.support.docker.shell import ROOT, TWO_NODES, cleaning
-from tests.support.docker.without_root import (
-    NAME,
-    as_user,
-    engine,
-    helpers,
-    helpers_after_a_while,
-    nodes,
-    other_user,
-)
+from tests.support.docker.without_root import NAME, as_user, engine, helpers, helpers_after_a_while, nodes, other_user
 
 __all__ = ["engine", "nodes"]  # fixtures
 

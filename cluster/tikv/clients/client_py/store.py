@@ -20,12 +20,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource
-from quorumquake.cluster.api.errors import (
-    Aborted,
-    StoreError,
-    UnavailableBeforeCommit,
-    Undetermined,
-)
+from quorumquake.cluster.api.errors import Aborted, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.tikv.clients.client_py.errors import connection_is_lost, error_before_commit, error_of_commit
 from quorumquake.cluster.tikv.clients.client_py.remote import transaction_client
 from quorumquake.harness.core.errors import UsageError
