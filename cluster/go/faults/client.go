@@ -3,7 +3,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"reflect"
 	"sync"
 	"time"
@@ -42,8 +41,12 @@ const (
 // LateBound is the time after which a late request has ended.
 const LateBound = longestLateness + lateTimeout
 
+type lostAnswer string
+
+func (e lostAnswer) Error() string { return string(e) }
+
 // ErrNoAnswer is the error of a request that is late, or whose answer is lost.
-var ErrNoAnswer = errors.New("the fault `requests` lost the request or its answer")
+const ErrNoAnswer = lostAnswer("the fault `requests` lost the request or its answer")
 
 // ErrAbandoned is the error of each request of an abandoned transaction.
 const ErrAbandoned = steps.Abandonment("the fault `requests` abandoned the transaction")

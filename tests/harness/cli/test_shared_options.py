@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.harness.cli import click_options, invoke, parser, setup_parser
+from quorumquake.harness.cli import click_options, drill_parser, invoke, parser, setup_parser
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
 DOCKER = 'cluster = "docker"\nversion = "v8.5.7"\n'
@@ -34,7 +34,7 @@ def options_of(monkeypatch):
 
             return command
 
-    for module in (parser, setup_parser):
+    for module in (parser, drill_parser, setup_parser):
         for name in [name for name in vars(module) if name.endswith(("_command", "commands"))]:
             monkeypatch.setitem(vars(module), name, Commands())  # `setattr` would carry out the lazy import
 
