@@ -15,6 +15,7 @@ from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.harness.config.fault_choice import MINUS
 from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.history.fault_rows import KindRow
 from quorumquake.harness.history.fault_table import TABLE, kind_row, nemesis_row
@@ -113,9 +114,7 @@ class Selection(msgspec.Struct, frozen=True):
 
     def describe_skipped(self) -> str:
         """``skipped`` in one line, grouped by reason; empty if nothing was skipped."""
-        by_reason: dict[str, list[str]] = {}
-        for what, reason in self.skipped.items():
-            by_reason.setdefault(reason, []).append(what)
+        by_reason = group_pairs((reason, what) for what, reason in self.skipped.items())
         return "; ".join(f"{', '.join(whats)} ({reason})" for reason, whats in by_reason.items())
 
 

@@ -3,13 +3,13 @@
 Each fault follows at most one other, so the order is a set of trees.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
 from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.op import STATE_LOST, WAIT_FOR, Op
 from quorumquake.harness.core.planned import LOG_BEHIND, PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -124,11 +124,9 @@ def begun_before(faults: Sequence[PlannedFault]) -> Iterator[tuple[PlannedFault,
     The names are valid until the next fault; the nearest is the last. An instant fault has its targets only at its end.
     """
     links = links_of(faults)
-    followers: defaultdict[int | None, list[PlannedFault]] = defaultdict(list)
-    for fault in reversed(faults):
-        followers[next((link.earlier.id for link in links[fault.id]), None)].append(fault)
+    followers = group_by(reversed(faults), lambda fault: next((link.earlier.id for link in links[fault.id]), None))
     names: dict[str, None] = {}
-    stack = [(fault, 0) for fault in followers[None]]  # each with the number of names of the fault that it follows
+    stack = [(fault, 0) for fault in followers.get(None, ())]  # each with the number of names that it inherits
     while stack:
         fault, inherited = stack.pop()
         while len(names) > inherited:
@@ -137,7 +135,7 @@ def begun_before(faults: Sequence[PlannedFault]) -> Iterator[tuple[PlannedFault,
             if earlier.name not in ("", fault.name) and moment != "begun":
                 names[earlier.name] = None
         yield fault, names
-        stack += [(follower, len(names)) for follower in followers[fault.id]]
+        stack += [(follower, len(names)) for follower in followers.get(fault.id, ())]
 
 
 def without_orphans(faults: Iterable[PlannedFault]) -> tuple[PlannedFault, ...]:

@@ -22,6 +22,7 @@ from quorumquake.harness.core.generators import (
     time_limit,
     until_ok,
 )
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.interfaces import Checker, Generator, WorkloadOption
 from quorumquake.harness.core.op import AWAIT_REPLICAS, FAIL, INVOKE, LEAD_FROM, OK, Op
 from quorumquake.harness.core.rng import Stream
@@ -70,9 +71,7 @@ class Replicas(SingleKeys):
         """Read all keys at ``ts`` from one replica; return the pairs as ``data``, and keys by store as ``stores``."""
         keys = {self._keyspace.bytes_of(key): key for key in range(self.options["keys"])}
         read = await store.read_replica(replica, list(keys), ts)
-        stores: dict[str, list[int]] = {}
-        for data, key in keys.items():
-            stores.setdefault(read.stores[data], []).append(key)
+        stores = group_pairs((read.stores[data], key) for data, key in keys.items())
         values = [(keys[data], decode(value)[0]) for data, value in read.values.items()]
         return {"data": sorted(values), "stores": dict(sorted(stores.items()))}
 

@@ -4,10 +4,10 @@ It forgets no transaction: an outcome can come long after its commit, and a rest
 """
 
 from bisect import bisect_right
-from collections import defaultdict
 from collections.abc import Iterable
 
 from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.records.backups import Entry, Flushed, StoredRow
 from quorumquake.harness.records.commits import ABSENT, Attempt, Began, Outcome, Settled
 
@@ -38,9 +38,7 @@ class Versions:
         _adopt(commits, rows)
         self.txns = commits.txns
         self.writes = commits.writes_until(LAST_TS)
-        self._by_key: defaultdict[str, list[Write]] = defaultdict(list)
-        for write in self.writes:
-            self._by_key[write.key].append(write)
+        self._by_key = group_by(self.writes, lambda write: write.key)
         self._unclear = [txn for txn in self.txns.values() if txn.is_open or (txn.optional and txn.commit_ts)]
 
     def changes(self, since: int, ts: int) -> dict[str, str]:
@@ -57,7 +55,7 @@ class Versions:
 
     def is_newest(self, write: Write, ts: int) -> bool:
         """Return whether a snapshot at ``ts`` shows this committed write."""
-        writes = self._by_key[write.key]
+        writes = self._by_key.get(write.key, [])
         return bisect_right(writes, ts, key=COMMIT_TS) == bisect_right(writes, write.commit_ts, key=COMMIT_TS)
 
     def unclear_keys(self, ts: int, since: int = 0) -> set[str]:

@@ -1,7 +1,6 @@
 """Compares the commits that subscriptions delivered with those that the clients attempted."""
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from quorumquake.checkers.commits import COMMIT_TS, Commits, Write, shown
@@ -9,6 +8,7 @@ from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Subscription
 from quorumquake.checkers.mentions import naming, of_write
 from quorumquake.harness.core.facts import Facts
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.records.commits import ABSENT, Outcome
 from quorumquake.harness.records.feed import Row
 
@@ -114,9 +114,7 @@ def check_old_value(
 
 def report_missing(writes: list[Write], subscriptions: Iterable[Subscription], found: Findings) -> None:
     """Report each write that a subscription had not delivered when the resolved timestamp passed the commit."""
-    by_key: defaultdict[str, list[Write]] = defaultdict(list)
-    for write in writes:
-        by_key[write.key].append(write)
+    by_key = group_by(writes, lambda write: write.key)
     keys = sorted(by_key)
     missing: dict[tuple[int, str], tuple[Write, Subscription]] = {}
     for source in subscriptions:

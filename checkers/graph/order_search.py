@@ -46,6 +46,7 @@ from quorumquake.checkers.graph.version_orders import (
 )
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers, Longs
+from quorumquake.harness.core.grouping import group_by
 
 _CANDIDATES: Final = 48  # edges for which a short cycle is searched in a set that is too large
 
@@ -200,10 +201,8 @@ class SmallOrders:
         for (one, two), way in zip(pairs, answer, strict=True):
             before[one] = before.get(one, 0) + (way == 1)
             before[two] = before.get(two, 0) + (way == 0)
-        keys: dict[int, list[int]] = {}
-        for chain in sorted(before, key=before.__getitem__):
-            keys.setdefault(int(self._touching.chains.key[chain]), []).append(chain)
-        return list(keys.values())
+        in_order = sorted(before, key=before.__getitem__)
+        return list(group_by(in_order, lambda chain: int(self._touching.chains.key[chain])).values())
 
     def _problem(self) -> tuple[int, list[Pair], list[Choice], list[Pair]]:
         """Return the solver's input (vertex count, fixed edges, choices), and the two chains that each choice orders.

@@ -12,6 +12,7 @@ from quorumquake.checkers.incidents.sources import RecordedCall, new_txn
 from quorumquake.checkers.incidents.versions import NOTHING, Kept, Key, TracedTxn, TracedVersions
 from quorumquake.checkers.seen import accounts_read, accounts_written
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.op import OK, READBACK
 from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.history import History
@@ -59,9 +60,7 @@ def _add_missed_openings(history: History, txns: Sequence[TracedTxn], writers: M
 
     That state is the account's last closing, or nothing. This changes ``reads`` of the transactions in place.
     """
-    closings: dict[int, list[int]] = defaultdict(list)
-    for at in _closings(history).tolist():
-        closings[int(history.fields["from"][at])].append(at)
+    closings = group_by(_closings(history).tolist(), lambda at: int(history.fields["from"][at]))
     openings: dict[int, dict[TracedTxn | None, TracedTxn]] = defaultdict(dict)
     for txn in txns:
         if txn.outcome == OK and history.fields["flags"][txn.end] & OPENS:
@@ -71,7 +70,7 @@ def _add_missed_openings(history: History, txns: Sequence[TracedTxn], writers: M
         if txn.f != "read" or txn.outcome != OK or history.fields["flags"][txn.end] & PARTIAL:
             continue
         for account in openings.keys() - txn.reads.keys():
-            place = bisect_left(closings[account], txn.end)
+            place = bisect_left(closings.get(account, []), txn.end)
             last = writers.get(int(history.fields["id"][closings[account][place - 1]])) if place else NOTHING
             if last and last in openings[account] and txn.must_see(openings[account][last]):
                 txn.reads[account] = last

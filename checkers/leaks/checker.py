@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, Literal, NamedTuple
 
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.text import duration, length, listed, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
@@ -98,10 +99,7 @@ def judge_leaks(entries: Iterable[Entry]) -> Leaks:
 
 
 def _reasons(standings: dict[str, Standing]) -> str:
-    nodes: defaultdict[str, list[str]] = defaultdict(list)
-    for node, standing in standings.items():
-        if standing.why:
-            nodes[standing.why].append(node)
+    nodes = group_pairs((standing.why, node) for node, standing in standings.items() if standing.why)
     return printable("; ".join(f"{listed(names)}: {why}" for why, names in nodes.items()), 600)
 
 

@@ -6,7 +6,6 @@ a key. The encoders take the arguments of a write or cas from its invocation, an
 completion. They ignore all other values.
 """
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -14,6 +13,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import calls_of, distinct, last_of_each, places_in
 from quorumquake.harness.core.arrays import Codes, Longs, Mask
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
@@ -269,9 +269,7 @@ def seen(ops: Operations, n: int) -> Mask:
     if not len(open_ones):
         return happened
     observed = ops.observed
-    by_slot: defaultdict[int, list[int]] = defaultdict(list)
-    for at, slot in zip(open_ones.tolist(), ops.slot[open_ones].tolist(), strict=True):
-        by_slot[slot].append(at)
+    by_slot = group_pairs(zip(ops.slot[open_ones].tolist(), open_ones.tolist(), strict=True))
     slots = distinct(ops.slot[open_ones])
     at = places_in(slots, observed)
     asked = np.isin(ops.slot[open_ones], slots[at[happened & (at >= 0)]])

@@ -1,10 +1,9 @@
 """Derives the committed log of a region, and checks that later terms keep it."""
 
-from collections import defaultdict
-
 from quorumquake.checkers.rules.evidence import Cases
 from quorumquake.checkers.rules.group import Group, Logged, Term
 from quorumquake.checkers.rules.messages import report_lost_ack
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.history.store_message import Message
 
 
@@ -89,12 +88,11 @@ def check_read_terms(group: Group, cases: Cases) -> None:
 
 def check_acks_of_earlier_terms(group: Group, cases: Cases) -> None:
     """Check that a peer still has what it acknowledged in an earlier term, unless a new leader could remove that."""
-    log_ends: dict[int, list[Message]] = defaultdict(list)  # by the term that the sender was in
-    for message in group.log_ends:
-        log_ends[message.term - (message.type == "pre-vote")].append(message)
+    # By the term that the sender was in.
+    log_ends = group_by(group.log_ends, lambda message: message.term - (message.type == "pre-vote"))
     kept: dict[int, tuple[int, Message, Message]] = {}  # by peer: an index, its acknowledgement, and its commit
     for number in sorted(log_ends.keys() | group.terms.keys()):
-        for message in log_ends[number]:
+        for message in log_ends.get(number, ()):
             if message.sender not in kept or not message.version:
                 continue
             index, ack, commit = kept[message.sender]

@@ -26,6 +26,7 @@ from quorumquake.checkers.outages.writes import (
 )
 from quorumquake.checkers.run.stats import NOTABLE_NS, Stats, forced_recoveries
 from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.op import READBACK, SET_UP, Op
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.columns import OK_CODE
@@ -156,9 +157,7 @@ def write_outage_details(writes: Sequence[RegionWrites] | None) -> dict[str, Any
     """
     if not writes:
         return {}
-    parts: dict[int | str, list[RegionWrites]] = defaultdict(list)
-    for part in writes:
-        parts[part.region].append(part)
+    parts = group_by(writes, lambda part: part.region)
     found = [
         outage
         for own in parts.values()  # of equals, the one of ALL says most, and comes first

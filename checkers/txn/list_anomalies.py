@@ -25,6 +25,7 @@ from quorumquake.checkers.txn.columns import (
 )
 from quorumquake.checkers.txn.facts import Groups
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.history.columns import FAIL_CODE
 
 
@@ -114,10 +115,8 @@ def _settle(recorded: Integers, ops: MicroOps, extending: Ints, into: tuple[Code
     what, common, tail, tail_end = into
     concerned = np.zeros(len(ops.keys), bool)
     concerned[ops.key[recorded]] = True
-    longest: dict[int, list[int]] = {}
     some = extending[concerned[ops.key[extending]]]
-    for key, value in zip(ops.key[some].tolist(), ops.value[some].tolist(), strict=True):
-        longest.setdefault(key, []).append(value)
+    longest = group_pairs(zip(ops.key[some].tolist(), ops.value[some].tolist(), strict=True))
     more = []
     for row in recorded.tolist():
         key = int(ops.key[row])

@@ -16,7 +16,6 @@ import os
 import socket
 import struct
 import time
-from collections import defaultdict
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final, cast
@@ -25,6 +24,7 @@ import msgspec
 
 from quorumquake.cluster.api import Link
 from quorumquake.cluster.linux.machine import TIMED_OUT, Machine, SharesSockets
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.system.aio import all_of
 
 CUT_S: Final = 0.3  # a link counts as cut if nothing arrives for this long; an open one takes less than 1 ms
@@ -114,9 +114,7 @@ async def flood_links(
 ) -> dict[Link, LinkResult]:
     """Send ``count`` datagrams over every link to measure loss; wait up to ``patience_s`` for late ones."""
     async with _sockets(nodes, links, connect=False) as (datagrams, _):
-        links_to: defaultdict[str, list[Link]] = defaultdict(list)
-        for link in links:
-            links_to[link[1]].append(link)
+        links_to = group_by(links, lambda link: link[1])
 
         async def flood(those: list[Link]) -> None:
             queue = [link for _ in range(count) for link in those]

@@ -1,10 +1,10 @@
 """Asks the stores about commits whose outcome no client has learned, before garbage collection erases the answer."""
 
-from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
 from quorumquake.harness.backups.connection import Connection, succeeded
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.records.backups import BACKUPS
 from quorumquake.harness.records.commits import Attempt, Outcome, Settled
 
@@ -30,10 +30,8 @@ class OpenCommits:
     async def settle(self, ts: int) -> None:
         """Record what the stores know, as of ``ts``, of the open commits that began earlier. Raises CallFailed."""
         self._follow()
-        by_key: defaultdict[bytes, list[int]] = defaultdict(list)
-        for start_ts in sorted(self._above, key=self._above.__getitem__):  # the time may not suffice for all
-            if self._above[start_ts] < ts:
-                by_key[self._keys[start_ts]].append(start_ts)
+        oldest_first = sorted(self._above, key=self._above.__getitem__)  # the time may not suffice for all
+        by_key = group_pairs((self._keys[start], start) for start in oldest_first if self._above[start] < ts)
         if not by_key:
             return
         asked = [{"key": key, "starts": starts} for key, starts in by_key.items()]

@@ -9,6 +9,7 @@ from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.gate.limits import GateLimit, Requirement, judge_limit, limited, unmeasured, unmet
 from quorumquake.harness.history.run_folder import make_latest_above
@@ -68,8 +69,5 @@ def _by_release(
     repetitions: Sequence[Mapping[str, RunSpec]], outcomes: Mapping[str, RunOutcome]
 ) -> dict[str, list[RunOutcome]]:
     """Group the outcomes of these runs by the release that was tested, or by ``OLD-to-NEW`` for an upgrade."""
-    groups: dict[str, list[RunOutcome]] = {}
-    for name, spec in (run for specs in repetitions for run in specs.items()):
-        if name in outcomes:
-            groups.setdefault("-to-".join(spec.releases), []).append(outcomes[name])
-    return groups
+    runs = (run for specs in repetitions for run in specs.items())
+    return group_pairs(("-to-".join(spec.releases), outcomes[name]) for name, spec in runs if name in outcomes)

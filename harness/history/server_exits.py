@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.core.anomaly import Anomaly
 from quorumquake.harness.core.finding import CRASHES
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.time import SECOND
@@ -257,7 +258,4 @@ class ServerExit(msgspec.Struct):
 
 def equal_failures(exits: Iterable[ServerExit]) -> list[list[ServerExit]]:
     """Group server exits that show the same failure, ignoring nodes and numbers; in the order of first appearance."""
-    groups: dict[tuple[object, ...], list[ServerExit]] = {}
-    for each in exits:
-        groups.setdefault(each.likeness, []).append(each)
-    return list(groups.values())
+    return list(group_by(exits, lambda each: each.likeness).values())

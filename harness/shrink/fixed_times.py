@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.nemesis.targets import entries_of
@@ -11,9 +12,7 @@ from quorumquake.nemesis.targets import entries_of
 
 def at_recorded_times(faults: Sequence[PlannedFault], ops: Sequence[Op]) -> Iterator[PlannedFault]:
     """Yield the faults that began, each at its time in these operations of the nemesis, and with nodes for names."""
-    entries: dict[tuple[str, object], list[Op]] = {}
-    for op in ops:
-        entries.setdefault((op.f, op.value.get("id")), []).append(op)
+    entries = group_by(ops, lambda op: (op.f, op.value.get("id")))
     targets: dict[str, list[str]] = {}
     for fault in faults:
         if own := entries.get((fault.start_op().f, fault.id)):

@@ -6,6 +6,7 @@ from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.records.reach import total_reach
@@ -43,10 +44,7 @@ def findings_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
 
 def reported_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
     """Return each broken rule that these runs only report, with the number of runs that broke it."""
-    groups: dict[tuple[str, ...], list[Finding]] = {}
-    for outcome in outcomes:
-        for finding in outcome.reported or ():
-            groups.setdefault(finding.key, []).append(finding)
+    groups = group_pairs((finding.key, finding) for outcome in outcomes for finding in outcome.reported or ())
     return [ListedFinding(group[0], ExitCode.VALID, f"in {count(len(group), 'run')}") for group in groups.values()]
 
 
@@ -106,9 +104,8 @@ def coverage_facts(runs: Sequence[RunOutcome]) -> Iterator[Fact]:
     faults = sum((Counter(run.faults) for run in runs), Counter[str]())
     if faults or any(run.effort for run in runs):
         yield Fact("faults", verified_faults(faults))
-    left_out: dict[int, list[str]] = {}
-    for name, times in Counter(name for run in runs for name in run.left_out or ()).most_common():
-        left_out.setdefault(times, []).append(name)
+    missed = Counter(name for run in runs for name in run.left_out or ())
+    left_out = group_pairs((times, name) for name, times in missed.most_common())
     if phrases := [f"{listed(names)} in {count(times, 'run')}" for times, names in left_out.items()]:
         advice = Text(". Raise --time-limit, or name them with --nemesis.", level=Level.DETAILS)
         yield Fact("not tested", [f"{'; '.join(phrases)}, for lack of time", advice])

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 lazy from scipy.stats import fisher_exact
 
 from quorumquake.harness.core.figure import Figure
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.reports.compare.result import (
     BETTER,
     ERROR,
@@ -67,10 +68,7 @@ class Seeds(NamedTuple):
 
 def _by_seed(runs: Sequence[ComparedRun], measure: str) -> Mapping[tuple[tuple[str, ...], int], Figure]:
     """Return the figure of each seed, by its tests and its number."""
-    seeds: dict[int, list[ComparedRun]] = {}
-    for run in runs:
-        if measure in run.measures:
-            seeds.setdefault(run.seed, []).append(run)
+    seeds = group_pairs((run.seed, run) for run in runs if measure in run.measures)
     found: dict[tuple[tuple[str, ...], int], Figure] = {}
     floor = max(floor_of(measure), _LEAST)
     for seed, own in seeds.items():

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.run.upgrade import Load, UpgradeStep
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.text import duration, printable
 
 _NAME: Final = 40  # characters of a node
@@ -44,10 +45,7 @@ class NodeCost(msgspec.Struct):
 
 def costs_of(steps: Sequence[UpgradeStep]) -> list[NodeCost]:
     """Return for each node the median duration and latencies of its upgrade steps, and their longest outage."""
-    nodes: dict[str, list[UpgradeStep]] = {}
-    for step in steps:
-        if step.begun:
-            nodes.setdefault(step.node, []).append(step)
+    nodes = group_pairs((step.node, step) for step in steps if step.begun)
     return [
         NodeCost(
             node=node,

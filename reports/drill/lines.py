@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.records.drill.table import BASELINE, Row, Service, title_among
 from quorumquake.reports.document.model import Mark
@@ -136,10 +137,7 @@ def _lost(rows: Sequence[Row]) -> Cell:
 
 
 def _alike(texts: Iterable[str]) -> list[list[str]]:
-    groups: dict[str, list[str]] = {}
-    for text in texts:
-        groups.setdefault(_NUMBER.sub("", text), []).append(text)
-    return list(groups.values())
+    return list(group_by(texts, lambda text: _NUMBER.sub("", text)).values())
 
 
 def brief_remarks(lines: Sequence[Line]) -> list[str]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorumquake.harness.config.limits import LimitOutcome
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.text import listed
 from quorumquake.reports.document.model import Block, Fact, Level, Note, Paragraph, Row, Section, Table, Text, Words
 from quorumquake.reports.drill.columns import COLUMNS
@@ -67,9 +68,7 @@ def _cell(cell: Cell, *, is_broken: bool) -> Words:
 
 def _note(line: Line, why: str) -> Text:
     """Say why a line lacks figures, in all runs or in some, and which of its outages the faults forced."""
-    titles: dict[str, list[str]] = {}
-    for column, cell in line.cells.items():
-        titles.setdefault(cell.note, []).append(COLUMNS[column].title)
+    titles = group_pairs((cell.note, COLUMNS[column].title) for column, cell in line.cells.items())
     phrases = [why if line.cells else f"{line.state}: {why}"] if line.state else []
     phrases += [f"{listed(columns)}: {note}" for note, columns in titles.items() if note]
     return Text("; ".join(phrases), mark="unsure" if line.state not in ("", NOT_RUN) else "dim")

@@ -23,6 +23,7 @@ lazy from matplotlib.path import Path
 from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.figure import percentile
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
@@ -144,9 +145,7 @@ def figure_below_faults(
 ) -> Markup:
     """Return ``figure_of`` below a row for each kind of fault. All axes show the ``span``, a begin and an end in ns."""
     begin, end = span
-    kinds: dict[str, list[InjectedFault]] = {}
-    for fault in faults:
-        kinds.setdefault(fault.kind, []).append(fault)
+    kinds = group_by(faults, lambda fault: fault.kind)
 
     def draw_all(*axes: Any) -> None:
         if kinds:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod, Refusal
 from quorumquake.cluster.hosts.pods.helpers import NAME, START_S
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.system.aio import until
 
 # The variables of its program.
@@ -212,9 +213,7 @@ def rights_text(namespace: str, needs: Collection[str]) -> str:
 
 
 def _rules(rights: Iterable[Right]) -> list[str]:
-    verbs: dict[str, list[str]] = {}
-    for verb, resource in rights:
-        verbs.setdefault(resource, []).append(verb)
+    verbs = group_pairs((resource, verb) for verb, resource in rights)
     groups = {resource: json.dumps(["batch" if resource == "jobs" else ""]) for resource in verbs}
     rules = [f"- {{apiGroups: {groups[r]}, resources: [{r}], verbs: [{', '.join(verbs[r])}]}}" for r in verbs]
     return ["rules:", *rules]

@@ -16,6 +16,7 @@ from quorumquake.cluster.tikv.settings.values import Table, each_setting
 from quorumquake.cluster.tikv.setup.layout import DATA, FOLDER, KV_PORT, KV_STATUS_PORT, PD_CLIENT_PORT, PD_PEER_PORT
 from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.core.credentials import is_secret_name
+from quorumquake.harness.core.grouping import group_pairs
 
 # The key is no secret. It lies in the server's volume, so it survives an upgrade and is part of the kept data.
 MASTER_KEY_FILE: Final = f"{FOLDER}/master.key"
@@ -175,10 +176,7 @@ class Fitted(NamedTuple):
 
     def by_reason(self) -> dict[str, list[str]]:
         """Return the descriptions of the changes, grouped by their reasons."""
-        found: dict[str, list[str]] = {}
-        for change in self.changes:
-            found.setdefault(change.why, []).append(change.describe())
-        return found
+        return group_pairs((change.why, change.describe()) for change in self.changes)
 
 
 def fit_settings(role: str, given: dict[str, Any]) -> Fitted:

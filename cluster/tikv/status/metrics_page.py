@@ -12,6 +12,7 @@ import httpx
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
+from quorumquake.harness.core.grouping import group_by
 from quorumquake.harness.records import reach
 
 PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
@@ -55,9 +56,7 @@ class MetricsPage:
     """A page in the text format of Prometheus. Of its 27,000 lines, it keeps the few that the table needs."""
 
     def __init__(self, content: bytes) -> None:
-        self._series: dict[str, list[Sample]] = {}
-        for sample in samples_in(content, _NAMES):
-            self._series.setdefault(sample.name, []).append(sample)
+        self._series = group_by(samples_in(content, _NAMES), lambda sample: sample.name)
 
     @property
     def started(self) -> int:

@@ -10,6 +10,7 @@ from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.explore.rounds.tally import Round
 
 Key = tuple[str, str, str]  # of a finding
@@ -20,11 +21,7 @@ _FOLDERS_OF_OTHERS: Final = 2
 
 def rounds_by_finding(rounds: Sequence[Round]) -> dict[Key, list[Round]]:
     """Return the rounds that have each finding."""
-    groups: dict[Key, list[Round]] = {}
-    for round_ in rounds:
-        for key in dict.fromkeys(finding.key for finding in round_.findings):
-            groups.setdefault(key, []).append(round_)
-    return groups
+    return group_pairs((key, round_) for round_ in rounds for key in dict.fromkeys(it.key for it in round_.findings))
 
 
 def anomaly_groups(rounds: Sequence[Round]) -> frozenset[Key]:

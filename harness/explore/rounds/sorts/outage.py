@@ -12,6 +12,7 @@ from quorumquake.cluster.tikv.settings.varied import ENDS_SOON, HANG_TIMEOUT, NE
 from quorumquake.cluster.tikv.setup.layout import plain_settings
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.grouping import group_pairs
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.text import listed
@@ -103,10 +104,7 @@ class WithOutage(DeepRun):
         themes = tuple(name for name, reason in reasons.items() if not reason)
         if not themes and OUTAGE in sample.given.get("nemesis", ()):
             raise UsageError(f"{OUTAGE} needs three replicas or three members of PD, and no upgrade")
-        by_reason: dict[str, list[str]] = {}
-        for name, reason in reasons.items():
-            if reason:
-                by_reason.setdefault(reason, []).append(f'"{name}"')
+        by_reason = group_pairs((reason, f'"{name}"') for name, reason in reasons.items() if reason)
         notes = (f"no round has the outage {listed(names, 'or')}: {reason}" for reason, names in by_reason.items())
         return Offer(themes, tuple(notes))
 
