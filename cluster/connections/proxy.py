@@ -15,6 +15,7 @@ from typing import Final
 
 from quorumquake.cluster.connections.packet_loss import lose_packets
 from quorumquake.cluster.connections.tunnels import LOOPBACK, open_connection
+from quorumquake.harness.system.aio import cancel_all
 
 Address = tuple[str, int]
 
@@ -217,9 +218,7 @@ class Proxy:
         for listener in self._listeners:
             listener.close()
         self.cut()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(self._tasks)
 
     def _accept(self, route: Route, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         task = asyncio.create_task(self._serve(route, requests, client))

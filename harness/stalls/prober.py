@@ -15,7 +15,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
 from quorumquake.harness.stalls.record import ProbeRecord
 from quorumquake.harness.stalls.routing import DEADLINE_S, Deadlines, Request, Router
-from quorumquake.harness.system.aio import all_of
+from quorumquake.harness.system.aio import all_of, cancel_all
 
 SWEEP_NS: Final = SECOND
 _BEAT_NS: Final = 250 * MILLISECOND  # how often the harness measures its own lag
@@ -91,9 +91,7 @@ class Prober:
             if not (self.hurries and had_failed and not self._has_failed):
                 await self.clock.sleep_until(start + SWEEP_NS)
         finally:
-            pings.cancel()
-            beats.cancel()
-            await asyncio.gather(pings, beats, return_exceptions=True)
+            await cancel_all([pings, beats])
         self._router.silent = {*nodes} - answers_ms.keys()
         lag_ms = max(self._lag_ns, sync_ns) // MILLISECOND
         sweep = Sweep(start, self.clock.now(), lag_ms, answers_ms, self._conditions(), attempts)
@@ -197,8 +195,7 @@ class Prober:
                 ]
             return attempts
         finally:
-            asked.cancel()
-            await asyncio.gather(asked, return_exceptions=True)
+            await cancel_all([asked])
 
     # Single probes.
 

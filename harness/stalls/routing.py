@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.records.stalls.probes import Subject
+from quorumquake.harness.system.aio import cancel_all
 
 DEADLINE_S: Final = 2.0
 LEADER_PATIENCE_S: Final = 50.0  # client-go's maxReplicaAttemptTime
@@ -50,9 +51,7 @@ class Deadlines:
 
     async def forget(self) -> None:
         """Cancel the requests that still wait, and discard late answers."""
-        for task in self._pending:
-            task.cancel()
-        await asyncio.gather(*self._pending, return_exceptions=True)
+        await cancel_all(self._pending)
         self._served_late.clear()
 
 

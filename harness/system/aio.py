@@ -4,7 +4,7 @@
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from typing import Any, Final, cast
 
 from quorumquake.harness.system.children import Frames, frame
@@ -25,6 +25,13 @@ async def all_of[T](work: Iterable[Awaitable[T]]) -> list[T]:
             raise result
         results.append(result)
     return results
+
+
+async def cancel_all(tasks: Collection[asyncio.Task[Any]]) -> list[Exception]:
+    """Cancel tasks, wait until all have ended, and return the errors of those that failed."""
+    for task in tasks:
+        task.cancel()
+    return [ended for ended in await asyncio.gather(*tasks, return_exceptions=True) if isinstance(ended, Exception)]
 
 
 def shield[T](inner: asyncio.Future[T]) -> asyncio.Future[T]:

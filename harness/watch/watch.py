@@ -12,6 +12,7 @@ from quorumquake.harness.core.text import count, either, size
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.records.drill.disaster_entries import State
 from quorumquake.harness.records.drill.entries import Entry, Event, Regions
+from quorumquake.harness.system.aio import cancel_all
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.tuning import usable_cores
 
@@ -89,11 +90,8 @@ class ClusterWatch:
 
     async def _stop_loops(self) -> None:
         loops, self._loops = self._loops, []
-        for loop in loops:
-            loop.cancel()
-        for ended in await asyncio.gather(*loops, return_exceptions=True):
-            if isinstance(ended, Exception):
-                raise ended
+        if errors := await cancel_all(loops):
+            raise errors[0]
 
     def regions_led(self) -> Counter[str]:
         """Return how many of the watched regions each store leads."""

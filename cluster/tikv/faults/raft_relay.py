@@ -22,6 +22,7 @@ from quorumquake.cluster.api.raft import RaftRule
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.raft_tally import RaftTally
+from quorumquake.harness.system.aio import cancel_all
 
 CONNECT_S: Final = 4.5  # below ``dialLimit`` in forward/ends.go
 ANSWER_S: Final = 30.0
@@ -150,9 +151,7 @@ class RaftRelay:
         asyncio.get_running_loop().remove_reader(self._control)
         process.kill()
         process.wait()
-        for dial in self._dials:
-            dial.cancel()
-        await asyncio.gather(*self._dials, return_exceptions=True)
+        await cancel_all(self._dials)
         for name in list(self._spare):
             self.forget_store(name)
         self._control.close()

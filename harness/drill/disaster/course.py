@@ -32,7 +32,7 @@ from quorumquake.harness.feature import Run
 from quorumquake.harness.records.drill.disaster_entries import Recovered, Struck
 from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS, SYNC
 from quorumquake.harness.records.drill.entries import Ended, Entry, Started
-from quorumquake.harness.system.aio import until, until_true
+from quorumquake.harness.system.aio import cancel_all, until, until_true
 from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.situation import NotApplicable
 from quorumquake.workloads.payments import Payments
@@ -106,11 +106,8 @@ class Course:
     async def _stop_following(self) -> None:
         if self._states:
             self._states.on_sync = None
-        for task in self._tasks:
-            task.cancel()
-        for ended in await asyncio.gather(*self._tasks, return_exceptions=True):
-            if isinstance(ended, Exception):
-                raise ended
+        if errors := await cancel_all(self._tasks):
+            raise errors[0]
 
     async def carry_out(self, title: str, watch: Watch, recovery: Recovery) -> None:
         """Run the prelude, the disaster and the recovery, and record them. Raise NotApplicable if the prelude fails."""
