@@ -54,11 +54,7 @@ class FailureTimes(NamedTuple):
         """Return the times in which a lasting fault was in force without a break, each until its last repair began."""
         if not self.has_steps:
             return [(self.start, self.repair)]
-        found: list[tuple[int, int]] = []
-        for fault in (fault for fault in self.faults if fault.lasting):
-            start, repair = found.pop() if found and fault.start_ns <= found[-1][1] else (fault.start_ns, 0)
-            found.append((start, max(repair, fault.removal_ns or fault.end_ns)))
-        return found
+        return merge_spans((fault.start_ns, fault.removal_ns or fault.end_ns) for fault in self.faults if fault.lasting)
 
     def after_fault(self, earliest: int, latest: int) -> Seconds:
         """Return how long after the fault something happened, given the bounds for its time."""

@@ -20,7 +20,7 @@ import numpy as np
 
 from quorumquake.checkers.outages.regions import FEWEST, NEVER, Region
 from quorumquake.harness.core.arrays import Longs, Mask
-from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans
 
 SHORTEST: Final = SECOND
 PAUSE: Final = 2 * SECOND  # the least time without an attempt after which nothing is known of a region
@@ -213,11 +213,8 @@ def witnessed(outage: Outage, region: Region, patience: int) -> list[tuple[int, 
     among = among[region.is_unserved[among] | has_waited]
     usual = int(np.median(np.diff(region.start))) if len(region.start) > FEWEST else 0
     pause = min(max(_INTERVALS * usual, PAUSE), _LONGEST_PAUSE)
-    parts: list[tuple[int, int]] = []
-    for start, end in zip(region.start[among].tolist(), region.end[among].tolist(), strict=True):
-        first, last = parts.pop() if parts and start - parts[-1][1] <= pause else (start, start)
-        parts.append((first, max(last, min(end, region.served_after(start)))))
-    return parts
+    attempts = zip(region.start[among].tolist(), region.end[among].tolist(), strict=True)
+    return merge_spans(((start, min(end, region.served_after(start))) for start, end in attempts), pause)
 
 
 def overlapping_joined(outages: Sequence[Outage]) -> list[Outage]:
