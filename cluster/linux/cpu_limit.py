@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.system_files import system_text
 
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _QUOTA_1, _PERIOD_1, _BOTH_2 = "cpu.cfs_quota_us", "cpu.cfs_period_us", "cpu.max"
@@ -23,9 +24,8 @@ def why_no_cpu_limit() -> str:
     """Return why this process cannot limit the CPU time of others; empty if it can."""
     if sys.platform != "linux" or os.geteuid() != 0:
         return "a limit on the CPU needs root on Linux"
-    with contextlib.suppress(OSError):
-        if (_CGROUPS / "cpu" / _QUOTA_1).exists() or "cpu" in (_CGROUPS / "cgroup.controllers").read_text().split():
-            return ""
+    if (_CGROUPS / "cpu" / _QUOTA_1).exists() or "cpu" in system_text(_CGROUPS / "cgroup.controllers").split():
+        return ""
     return "a limit on the CPU needs control groups with the controller cpu"
 
 

@@ -20,6 +20,7 @@ from typing import Final
 
 from quorumquake.cluster.linux.process import CAP_SYS_ADMIN, has_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.system_files import system_text
 
 PROGRAMS: Final = ("mkfs.ext4", "mount", "umount", "dd")
 BLOCK: Final = 4096
@@ -292,10 +293,7 @@ def _number(device: int) -> str:
 
 def _image_behind(device: Path) -> str:
     """The file behind a device in sysfs; empty if it is no loop device, or has none."""
-    try:
-        return (device / "loop" / "backing_file").read_text().removesuffix("\n")
-    except OSError:
-        return ""
+    return system_text(device / "loop" / "backing_file").removesuffix("\n")
 
 
 def _run(program: str, *arguments: str) -> None:

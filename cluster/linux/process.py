@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.system_files import cgroups_of, system_text
 
 CAP_NET_ADMIN: Final = 12  # see capabilities(7)
 CAP_SYS_PTRACE: Final = 19
@@ -30,12 +31,7 @@ def is_frozen(pid: int) -> bool:
 
     Returns False if that cannot be determined.
     """
-    try:
-        groups = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
-    except OSError:
-        return False
-    for group in groups:
-        _, controllers, path = group.split(":", 2)
+    for controllers, path in cgroups_of(pid):
         if "freezer" in controllers.split(","):
             if _contains(_CGROUPS / "freezer" / path.lstrip("/") / "freezer.state", "FROZEN", "FREEZING"):
                 return True
@@ -49,10 +45,7 @@ def is_frozen(pid: int) -> bool:
 
 def _contains(file: Path, *lines: str) -> bool:
     """Whether a file exists and contains one of these lines."""
-    try:
-        return not set(lines).isdisjoint(file.read_text().splitlines())
-    except OSError:
-        return False
+    return not set(lines).isdisjoint(system_text(file).splitlines())
 
 
 def status_of(pid: int | str, tid: int = 0) -> dict[str, str]:

@@ -11,6 +11,7 @@ from typing import Final
 
 from quorumquake.cluster.linux.loop_disk import BLOCK
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.system_files import cgroups_of, system_text
 
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _VERSION_1: Final = "blkio.throttle.write_iops_device"
@@ -33,9 +34,8 @@ os._exit(0)
 
 def why_no_write_limit() -> str:
     """Return why the kernel cannot limit writes; empty if it can."""
-    with contextlib.suppress(OSError):
-        if (_CGROUPS / "blkio" / _VERSION_1).exists() or "io" in (_CGROUPS / "cgroup.controllers").read_text().split():
-            return ""
+    if (_CGROUPS / "blkio" / _VERSION_1).exists() or "io" in system_text(_CGROUPS / "cgroup.controllers").split():
+        return ""
     return "a slow disk needs control groups with the controller blkio or io"
 
 
@@ -95,10 +95,8 @@ class WriteLimit:
 
 
 def _file_of(pid: int) -> Path:
-    with contextlib.suppress(OSError):
-        for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines():
-            _, controllers, group = line.split(":", 2)
-            root, name = (_CGROUPS / controllers, _VERSION_1) if controllers else (_CGROUPS, _VERSION_2)
-            if group != "/" and (file := root / group.lstrip("/") / name).exists():
-                return file
+    for controllers, group in cgroups_of(pid):
+        root, name = (_CGROUPS / controllers, _VERSION_1) if controllers else (_CGROUPS, _VERSION_2)
+        if group != "/" and (file := root / group.lstrip("/") / name).exists():
+            return file
     raise EnvironmentFailure(f"process {pid} has no control group in which its writes can be limited")

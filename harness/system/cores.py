@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from quorumquake.harness.system.system_files import cgroups_of
+
 
 def allowed_cores(status: str) -> set[int]:
     """Return the cores of a process, given the text of its ``/proc/PID/status``; none if the text lacks them."""
@@ -29,13 +31,11 @@ def siblings_together(cores: Iterable[int], root: Path = Path("/")) -> tuple[int
 def cpu_quota(process: int | str = "self", root: Path = Path("/")) -> float:
     """Return how many cores the cgroups of a process let it keep busy; infinite without a quota."""
     quotas = [math.inf]
-    with contextlib.suppress(OSError):
-        for line in (root / f"proc/{process}/cgroup").read_text().splitlines():
-            _, controllers, path = line.split(":", 2)
-            if not controllers or "cpu" in controllers.split(","):  # the one hierarchy of version 2 has no name
-                top = root / "sys/fs/cgroup" / ("cpu" if controllers else "")
-                group = Path(path.lstrip("/"))
-                quotas += [_quota_of(top / each) for each in (group, *group.parents)]
+    for controllers, path in cgroups_of(process, root):
+        if not controllers or "cpu" in controllers.split(","):  # the one hierarchy of version 2 has no name
+            top = root / "sys/fs/cgroup" / ("cpu" if controllers else "")
+            group = Path(path.lstrip("/"))
+            quotas += [_quota_of(top / each) for each in (group, *group.parents)]
     return min(quotas)
 
 

@@ -15,7 +15,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.harness.system.memory import system_text
+from quorumquake.harness.system.system_files import system_text
 
 _ENGINE: Final = ("dockerd", "containerd", "runc", "conmon", "podman", "rootlesskit", "slirp4netns")  # they work for us
 _LOOKS: Final = 3  # at a new process, which may yet move into its container

@@ -11,6 +11,8 @@ import resource
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from quorumquake.harness.system.system_files import cgroups_of, system_text
+
 MB: Final = 10**6
 GB: Final = 10**9
 MACHINE: Final = "on this machine"
@@ -101,8 +103,7 @@ def _physical() -> Room | None:
 
 def _limited_cgroups(root: Path, process: str) -> list[Path]:
     """Return the folders of a process's memory cgroup and of those above it, if they have a limit."""
-    lines = [line.split(":", 2) for line in system_text(root / f"proc/{process}/cgroup").splitlines()]
-    paths = {name: line[2] for line in lines if len(line) == 3 for name in line[1].split(",")}
+    paths = {name: path for controllers, path in cgroups_of(process, root) for name in controllers.split(",")}
     own = paths.get("memory", paths.get(""))  # the one hierarchy of v2 has no name
     mount = r"cgroup \S+ \S*\bmemory\b" if "memory" in paths else "cgroup2 "
     for top, point in re.findall(
@@ -143,11 +144,3 @@ def _table(file: Path) -> dict[str, int]:
 def _number(file: Path) -> int | None:
     text = system_text(file).strip()
     return int(text) if text.isdecimal() else None
-
-
-def system_text(file: Path) -> str:
-    """Return the text of a file in /proc or /sys; empty if the system lacks it."""
-    try:
-        return file.read_text(errors="replace")
-    except OSError:
-        return ""

@@ -16,6 +16,7 @@ import docker.errors
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.system_files import system_text
 
 LOCK_HOLDER: Final = "lock"  # the owner of a cluster on a remote engine: the process that has its ``RemoteLock``
 
@@ -45,18 +46,13 @@ def is_alive(identity: str) -> bool:
 
 
 def _boot() -> str:
-    try:
-        return _BOOT.read_text().strip()
-    except OSError:
-        return "unknown"
+    return system_text(_BOOT).strip() or "unknown"
 
 
 def _start_of(pid: int) -> str:
     """When a process started, in clock ticks since the boot; empty if there is no such process."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
-    except OSError, IndexError:
-        return ""
+    fields = system_text(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    return fields[19] if len(fields) > 19 else ""
 
 
 def lock_cluster(name: str) -> socket.socket:

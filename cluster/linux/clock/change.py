@@ -44,6 +44,7 @@ from quorumquake.cluster.linux.clock.vdso import (
 from quorumquake.cluster.linux.loaded_objects import opened_memory
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.system.system_files import system_text
 
 _TIMES: Final = struct.Struct("<qqqqqq")  # three timespecs
 _COARSE_MONOTONIC = 6
@@ -254,11 +255,8 @@ def require_our_time(pid: int) -> None:
     We compute its deadlines from our own clocks. A namespace with our offsets is harmless, and since Docker 29.5 each
     container has one.
     """
-    try:
-        ours, theirs = (Path(f"/proc/{each}/timens_offsets").read_text().split() for each in ("self", pid))
-    except OSError:
-        return  # this kernel has no time namespaces, or the process has ended
-    if theirs and theirs != ours:  # a zombie has none
+    ours, theirs = (system_text(Path(f"/proc/{each}/timens_offsets")).split() for each in ("self", pid))
+    if ours and theirs and theirs != ours:  # a kernel without time namespaces has none, nor has an ended process
         raise EnvironmentFailure(f"the time namespace of process {pid} has other offsets than that of the harness")
 
 

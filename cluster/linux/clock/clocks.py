@@ -1,7 +1,6 @@
 """The clock faults of processes of this machine, each verified by what the process itself reads."""
 
 import asyncio
-import contextlib
 import platform
 import sys
 from collections.abc import Iterable
@@ -27,6 +26,7 @@ from quorumquake.cluster.linux.clock.vdso import (
 from quorumquake.cluster.linux.process import is_frozen
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.system.system_files import system_text
 
 _RATE_S: Final = 0.1  # between the two readings that show a rate
 _READINGS: Final = 10  # at most
@@ -39,9 +39,8 @@ def why_no_clocks() -> str:
     """Return why nobody can change the clocks of processes on this machine, whatever their rights; else empty."""
     if (sys.platform, platform.machine()) != ("linux", "x86_64"):
         return "the clocks of processes can be changed only on Linux on x86-64"
-    with contextlib.suppress(OSError):
-        if _YAMA.read_text().strip() == "3":  # the lower levels allow it with CAP_SYS_PTRACE
-            return "changing clocks needs ptrace, which kernel.yama.ptrace_scope = 3 forbids"
+    if system_text(_YAMA).strip() == "3":  # the lower levels allow it with CAP_SYS_PTRACE
+        return "changing clocks needs ptrace, which kernel.yama.ptrace_scope = 3 forbids"
     try:
         check_room(our_vdso())
     except (EnvironmentFailure, OSError) as error:
