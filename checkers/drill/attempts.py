@@ -6,6 +6,7 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
+from quorumquake.checkers.outages.regions import Tried
 from quorumquake.checkers.outages.writes import lacked_service
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import DUE, FAIL, READ, Op
@@ -40,6 +41,11 @@ class Attempts(NamedTuple):
     accounts: Longs
     ids: Longs
     amounts: Longs
+
+    @property
+    def tried(self) -> Tried:
+        """The columns that the detector of outages reads."""
+        return Tried(self.start, self.end, self.is_ok, self.is_unserved)
 
     @property
     def touched(self) -> tuple[Longs, Longs]:

@@ -50,7 +50,7 @@ class Meter:
 
     def _down(self, attempts: Attempts, times: FailureTimes) -> Downtime:
         near = attempts.where((attempts.end >= times.start - CONTEXT_NS) & (attempts.start < times.limit))
-        regions = regions_of(near, near.touched, self.record.snapshots, times.start, times.end)
+        regions = regions_of(near.tried, near.touched, self.record.snapshots, times.start, times.end)
         return (down_until_recovered if self.is_final else measure_down)(regions, times, patience_of(self.baseline))
 
     def row(self, started: Started, ended: Ended, writes: Downtime, period: tuple[int, int]) -> Row:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import Final, Protocol
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -13,28 +13,13 @@ NEVER: Final = 2**62  # leaves room to add a time
 FEWEST: Final = 3  # attempts from which anything is concluded
 
 
-class Tried(Protocol):
+class Tried(NamedTuple):
     """The columns of some operations, in the order of their start."""
 
-    @property
-    def start(self) -> Longs:
-        """When each one began."""
-        ...
-
-    @property
-    def end(self) -> Longs:
-        """When it ended; the end of the history if it is still open."""
-        ...
-
-    @property
-    def is_ok(self) -> Mask:
-        """Whether it succeeded."""
-        ...
-
-    @property
-    def is_unserved(self) -> Mask:
-        """Whether it failed for lack of service, and not because of a conflict or a refusal."""
-        ...
+    start: Longs
+    end: Longs  # the end of the history if the operation is still open
+    is_ok: Mask
+    is_unserved: Mask  # it failed for lack of service, and not because of a conflict or a refusal
 
 
 class Region:

@@ -8,8 +8,8 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.outages.detector import SHORTEST, find_outages, patience_for, witnessed
-from quorumquake.checkers.outages.regions import NEVER, Region, regions_of
-from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.checkers.outages.regions import NEVER, Region, Tried, regions_of
+from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import FAIL, Op
 from quorumquake.harness.records.borders import BorderChange
 from quorumquake.harness.records.drill.entries import Regions
@@ -67,13 +67,6 @@ class Written(NamedTuple):
     ok_ends: Longs
 
 
-class _Columns(NamedTuple):
-    start: Longs
-    end: Longs
-    is_ok: Mask
-    is_unserved: Mask
-
-
 def lacked_service(op: Op, took: int) -> bool:
     """Whether the last entry of an unsuccessful operation shows that the cluster did not serve it.
 
@@ -99,7 +92,7 @@ def outages_of(
         usual: how long a write usually takes.
     """
     numbers = np.fromiter((write[:4] for write in writes), (np.int64, 4)).T.copy()
-    columns = _Columns(numbers[0], numbers[1], numbers[2].astype(bool), numbers[3].astype(bool))
+    columns = Tried(numbers[0], numbers[1], numbers[2].astype(bool), numbers[3].astype(bool))
     borders = all_borders(split_keys, changes)
     owner = np.repeat(np.arange(len(writes)), np.fromiter((len(write.keys) for write in writes), np.int64))
     place = np.fromiter((bisect_right(borders, key) for write in writes for key in write.keys), np.int64)

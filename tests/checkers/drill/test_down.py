@@ -68,7 +68,7 @@ def columns(made):
 def measure(made, looks=FOUR_REGIONS, *, injection=(FAULT, FAULT), has_steps=False):
     times = FailureTimes(*map(ns, (*injection, REPAIR, REPAIR, END, END + DEADLINE)), has_steps=has_steps)
     made = columns(made)
-    return measure_down(regions_of(made, made.touched, looks, times.start, times.end), times, SECOND // 4)
+    return measure_down(regions_of(made.tried, made.touched, looks, times.start, times.end), times, SECOND // 4)
 
 
 def assert_down(found, state, seconds, within=1.0):
@@ -232,7 +232,7 @@ def with_steps(outages, faults, forced=()):
     bounds = map(ns, (start, start, repair, repair, END, END + DEADLINE))
     times = FailureTimes(*bounds, has_steps=len(faults) > 1, faults=injected, forced=spans)
     made = columns(payments(*((EVERY, *outage) for outage in outages)))
-    return measure_down(regions_of(made, made.touched, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
+    return measure_down(regions_of(made.tried, made.touched, FOUR_REGIONS, times.start, times.end), times, SECOND // 4)
 
 
 @pytest.mark.parametrize(
