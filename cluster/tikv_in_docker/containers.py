@@ -35,8 +35,8 @@ from quorumquake.cluster.tikv.setup.layout import (
     PROGRAMS,
     ClusterLayout,
     NodeSpec,
+    stop_timeout_s,
 )
-from quorumquake.cluster.tikv.setup.stop_timeout import stop_timeout_s
 from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.cluster.tikv.status.configuration import read_configuration
 from quorumquake.cluster.tikv_in_docker.coverage import StoreCounters

@@ -33,6 +33,8 @@ from quorumquake.nemesis.sides import has_sides
 from quorumquake.nemesis.situation import PD, TIKV, Topology
 from quorumquake.nemesis.steps import in_order, longest_ns
 from quorumquake.nemesis.targets import role_of
+lazy from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+lazy from quorumquake.cluster.tikv.setup.store import RunNeeds
 
 WARM_UP_NS: Final = 10 * SECOND
 SMALLEST_GROUP: Final = 3  # in which one server is a minority
@@ -225,3 +227,18 @@ def _roles_that_fail_over(faults: Sequence[PlannedFault]) -> Iterator[str]:
 def _role_hit(fault: PlannedFault) -> str:
     on = fault.plan.get("on")
     return role_of(on) if isinstance(on, str) else ""
+
+
+def notes_on_timers(options: RunOptions) -> list[str]:
+    """Return a sentence if the election timers of new servers prolong the failures."""
+    given_s = RowOptions.read(options).failure_time_s
+    if options.docker is None or given_s or not any(row.scaled for row in chosen_rows(options)):
+        return []
+    timers, usual = ClusterSetup(options.docker, RunNeeds()).failover_timers(), Timers()
+    elections = {"TiKV": (timers.election_ms, usual.election_ms), "PD": (timers.pd_election_ms, usual.pd_election_ms)}
+    return [
+        f"failures last longer than usual, because your settings let an election in {server} take {own_ms / 1000:g} s "
+        f"instead of {usual_ms / 1000:g} s; --failure-time sets their length"
+        for server, (own_ms, usual_ms) in elections.items()
+        if own_ms > usual_ms
+    ]

@@ -19,12 +19,11 @@ from quorumquake.harness.core.interfaces import Checker, Context, Generator, Wor
 from quorumquake.harness.core.op import HEAL_ALL, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.drill.disaster import options as of_disasters
-from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, plan_drill
+from quorumquake.harness.drill.failures import chosen_rows, needs_of_rows, notes_on_timers, plan_drill
 from quorumquake.harness.drill.pace import Pace
 from quorumquake.harness.drill.player import Player
 from quorumquake.harness.drill.rows import Rows
 from quorumquake.harness.drill.service import ServiceLevel
-from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Stage, WatchesCluster
 from quorumquake.harness.feature.services import AmendsSnapshots, ChoosesWatchedKeys, TimesLoad, TunesElections
 from quorumquake.harness.recorded_check import RecordedCheck

@@ -28,7 +28,7 @@ from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
 from quorumquake.cluster.tikv.stalls import ProbedCluster
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import count
@@ -38,7 +38,6 @@ from quorumquake.harness.fuzz.calm import confirm_lost_locks
 from quorumquake.harness.fuzz.crashes import CrashTrials, breakdown_finding
 from quorumquake.harness.fuzz.faults import ProgramFaults
 from quorumquake.harness.fuzz.finding_folders import FindingFolders
-from quorumquake.harness.fuzz.missed import missed_options
 from quorumquake.harness.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.fuzz.search import FuzzSearch
 from quorumquake.harness.fuzz.servers import record_settings, resolve_left_locks, versions_of
@@ -52,6 +51,7 @@ from quorumquake.harness.run.marks import marking_keys
 from quorumquake.harness.run.tasks import unless_stopped
 from quorumquake.harness.system import machine_clock
 from quorumquake.harness.system.signals import StopRequest
+from quorumquake.nemesis.registry import NemesisOption, names_of
 from quorumquake.reports.campaigns.listed import ListedFinding
 from quorumquake.reports.fuzz.crash import Crash
 from quorumquake.reports.fuzz.finding import FuzzFinding
@@ -327,3 +327,10 @@ class FuzzSession:
             missed=() if self._policy.is_round else missed_options(self._spec, result, has_feed=self._has_feed),
         )
         return result
+
+
+def missed_options(options: RunOptions, result: FuzzResult, *, has_feed: bool = False) -> list[str]:
+    """Return each named nemesis without a verified fault, and the change feed if no program subscribed."""
+    verified = names_of(kind for kind, times in result.faults.items() if times)
+    missed = [f"--nemesis {name}" for name in NemesisOption.of(options.nemesis).named if name not in verified]
+    return [*missed, "--change-feed"] if has_feed and not result.subscriptions else missed

@@ -18,7 +18,6 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, Driver, describe_library, require_access
-from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.capabilities import owners_of
 from quorumquake.harness.config.capabilities.drill import RowOptions
@@ -107,7 +106,7 @@ def plan_run(spec: RunSpec) -> Plan:
     features.refuse(workload)
     system = system_of(spec)
     system.refuse_workload(spec, workload)
-    pipelining.check_options(spec, traits.usual_locks)
+    _check_pipelined(spec, traits.usual_locks)
     if spec.uses_library:
         require_access(spec.used_library, Access.of(spec))
     quick_elections = any(feature.has_quick_elections for feature in features.all(TunesElections))
@@ -146,6 +145,21 @@ def _chosen_faults(spec: RunSpec) -> FaultChoice:
     if choice.named is None and not spec.simulated:  # it repeats a run of an older version
         return choice._replace(named=spec.asked_nemeses())
     return choice
+
+
+def _check_pipelined(spec: RunSpec, usual_locks: str) -> None:
+    """Raise a UsageError if the run asks for pipelined commits, and its other options or its workload exclude them.
+
+    A pipelined transaction writes its locks before it commits.
+    """
+    if spec.commit != "pipelined":
+        return
+    if not spec.cluster_choice.real_tikv:
+        raise UsageError("--commit pipelined needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
+    if spec.locks not in (None, "optimistic"):
+        raise UsageError("--commit pipelined is only for optimistic transactions; use --locks optimistic")
+    if usual_locks == "pessimistic" and not spec.locks:
+        raise UsageError(f"--commit pipelined is only for optimistic transactions, and {spec.workload} uses others")
 
 
 def _require_support(options: RunOptions, workload: Workload, cluster: Cluster) -> None:

@@ -12,6 +12,7 @@ import msgspec
 lazy import tomlkit
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.hosts.host import STOP_S
 from quorumquake.cluster.tikv.settings.auto_sync import AUTO_SYNC
 from quorumquake.cluster.tikv.settings.disk_size import with_reserve
 from quorumquake.cluster.tikv.settings.leases import settings_for_tick
@@ -36,6 +37,7 @@ PROGRAMS: Final[Mapping[str, str]] = frozendict({"pd": "/pd-server", "tikv": "/t
 MAX_REPLICAS: Final = "replication.max-replicas"  # a setting of PD
 
 _OPTION_OF_LAYER: Final = frozendict({"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"})
+_QUICK_STOP_S: Final = 10
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,30}")
 
@@ -186,6 +188,16 @@ def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
     if given := settings_of_role(options.set, "tikv"):
         layers["--set"] = table_of(given)
     return layers
+
+
+def stop_timeout_s(options: DockerOptions) -> int:
+    """Return the seconds from SIGTERM to SIGKILL.
+
+    If one of our layers shortens TiKV's graceful shutdown, a store that still runs after a few seconds is waiting for a
+    PD that is down, and would never end by itself.
+    """
+    servers = (layer.get("server", {}) for layer in store_layers(options).values())
+    return _QUICK_STOP_S if any("graceful-shutdown-timeout" in server for server in servers) else STOP_S
 
 
 def layer_named(name: str) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from quorumquake.harness.explore.rounds.sorts.programs import Programs
 from quorumquake.harness.explore.rounds.summary import code_of_search, why_blind
 from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.explore.simulated.tally import SimulatedTally
-from quorumquake.harness.fuzz.missed import missed_options
+from quorumquake.harness.fuzz.session import missed_options
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results

@@ -11,7 +11,7 @@ from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
 from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.cluster.tikv.topology.manifest import read_manifest
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.drill.slow_timers import notes_on_timers
+from quorumquake.harness.drill.failures import notes_on_timers
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.harness.run.servers import servers_of
