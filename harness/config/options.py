@@ -341,12 +341,7 @@ class RunOptions(_AllGroups):
         """The system that the run tests; see ``harness.tested_system``."""
         if self.target:
             return "service"
-        return "sql" if self.uses_sql else "tikv"
-
-    @property
-    def uses_sql(self) -> bool:
-        """Whether the cluster is an SQL database."""
-        return self.cluster_choice.sql
+        return "sql" if self.cluster_choice.sql else "tikv"
 
 
 @dataclass(frozen=True, kw_only=True)

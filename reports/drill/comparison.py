@@ -32,8 +32,8 @@ _SETTINGS: Final = 6  # on the first screen
 _NOT_SET: Final = "not set"
 
 
-def comparison_document(comparison: DrillComparison, name: str = "B against A", page: Path | None = None) -> Document:
-    """Return the comparison. ``name`` begins the names of its cases. ``page`` replaces the place of its page."""
+def comparison_document(comparison: DrillComparison, page: Path | None = None) -> Document:
+    """Return the comparison. ``page`` replaces the place of its page."""
     report = str(page or comparison.page)
     compared = [row for row in comparison.rows if row.columns]
     is_short = len(compared) > _ALL_FIGURES
@@ -59,7 +59,7 @@ def comparison_document(comparison: DrillComparison, name: str = "B against A", 
         comparison.headline,
         comparison.code,
         blocks,
-        cases=comparison_cases(name, comparison),
+        cases=comparison_cases("B against A", comparison),
         about=["comparison of two drills"],
         report=report,
         footer=f"The {'report' if report else 'page of --out FILE'} also has {' and '.join(rest)}." if rest else "",

@@ -58,7 +58,7 @@ class Modes(msgspec.Struct, frozen=True):
             round(options.staleness_s * 1000),
             not options.simulated and options.used_library != "tikv-client",
             bool(options.reader),
-            varies=options.uses_sql and not options.steady,
+            varies=options.cluster_choice.sql and not options.steady,
             at_safe_ts=options.read_from == SAFE_TS,
         )
 
@@ -97,7 +97,7 @@ class Modes(msgspec.Struct, frozen=True):
 
 def require_client_go(options: RunOptions, option: str) -> None:
     """Raise a UsageError that names ``option`` unless the run's clients use the pinned client-go on a real TiKV."""
-    if options.simulated or options.uses_sql:
+    if options.simulated or options.cluster_choice.sql:
         raise UsageError(f"{option} needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
     if options.library:
         raise UsageError(f"{option} does not work with {options.library.title}; it needs the pinned client-go")
