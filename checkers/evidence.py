@@ -108,11 +108,8 @@ def run_checks(checkers: Sequence[Checker], history: History, context: CheckCont
     Raises:
         UsageError: the history is malformed.
     """
-    before = _known.set(context.known)
-    try:
+    with _known.set(context.known):
         return [_protected(checker, history, context) for checker in checkers]
-    finally:
-        _known.reset(before)
 
 
 def merge(verdicts: Sequence[Verdict]) -> Validity:

@@ -22,11 +22,8 @@ _mentioned: ContextVar[list[Facts] | None] = ContextVar("mentioned", default=Non
 def collecting() -> Iterator[list[Facts]]:
     """Yield a list that receives all mentions until the block ends. Outside such a block, mentions do nothing."""
     mentioned: list[Facts] = []
-    before = _mentioned.set(mentioned)
-    try:
+    with _mentioned.set(mentioned):
         yield mentioned
-    finally:
-        _mentioned.reset(before)
 
 
 def mention(facts: Facts) -> None:

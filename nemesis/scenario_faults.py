@@ -73,10 +73,8 @@ def read_faults(
     """
     faults: list[PlannedFault] = []
     for number, (table, place) in enumerate(zip(tables, places, strict=True), start=1):
-        try:
+        with UsageError.at(f"{place}: fault {number}"):
             faults += _read_step(number, WrittenPlan(table, place), has_end=limit_ns is not None)
-        except UsageError as error:
-            raise UsageError(f"{place}: fault {number}: {error}") from None
         if len(faults) - number > _MOST_REPETITIONS:
             raise UsageError(f"{place}: fault {number}: the file has more than {_MOST_REPETITIONS} repetitions")
     ordered = in_order(faults)

@@ -7,7 +7,7 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
@@ -63,12 +63,8 @@ class NodeDisk:
         with self._explaining():
             self.files.create(size, reserve)
 
-    @contextlib.contextmanager
-    def _explaining(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot use the disk in {self.files.folder}: {error.strerror}") from None
+    def _explaining(self) -> contextlib.AbstractContextManager[None]:
+        return EnvironmentFailure.wrapping(OSError, f"cannot use the disk in {self.files.folder}")
 
     async def kill_if_hindered(self) -> None:
         """Send SIGKILL to a running server whose disk is stalled or slow, so that it begins no further write."""

@@ -149,10 +149,8 @@ def _create_sockets(namespace: int, address: str, streams: int) -> list[socket.s
 
 
 def _enter(what: str, call: Callable[..., None], *arguments: int) -> None:
-    try:
+    with EnvironmentFailure.wrapping(OSError, f"cannot enter {what}"):
         call(*arguments, os.CLONE_NEWNET)
-    except OSError as error:
-        raise EnvironmentFailure(f"cannot enter {what}: {error.strerror}") from None
 
 
 def _run_here(command: Sequence[str]) -> CommandResult:

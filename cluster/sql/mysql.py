@@ -92,10 +92,8 @@ def _tls_context(mode: str, authority: str | None, host: str) -> ssl.SSLContext 
     elif authority is None:
         context.load_default_certs()
     else:
-        try:
+        with UsageError.wrapping(OSError, f"cannot read the certificates in ssl-ca={authority}"):
             context.load_verify_locations(authority)
-        except OSError as error:
-            raise UsageError(f"cannot read the certificates in ssl-ca={authority}: {error.strerror}") from None
     return context
 
 

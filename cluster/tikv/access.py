@@ -126,10 +126,8 @@ PLAIN: Final = Access()
 def _check_readable(name: str, path: str) -> None:
     if "-----BEGIN" in path:
         raise UsageError(f"--{name} must be the path of a file, not its content")
-    try:
+    with UsageError.wrapping(OSError, f"cannot read --{name} {path}"):
         Path(path).open("rb").close()
-    except OSError as error:
-        raise UsageError(f"cannot read --{name} {path}: {error.strerror}") from None
 
 
 def _load_certificates(context: ssl.SSLContext, name: str, path: str) -> None:

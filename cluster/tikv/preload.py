@@ -109,7 +109,7 @@ class Preloader:
         """Fill the cluster, wait until it is calm, and add that to its facts. Raises EnvironmentFailure."""
         began = time.monotonic()
         cluster, api = self._cluster, self._cluster.api
-        try:
+        with EnvironmentFailure.wrapping(PdError, "the cluster could not be preloaded, because PD failed"):
             await api.label_range("no-merges", PRELOAD_START, b"", {"merge_option": "deny"})
             await self._pause_evictions(_LONGEST_S)  # PD would keep a store that is busy now without leaders
             census = await self._load(on_step, log)
@@ -117,8 +117,6 @@ class Preloader:
             score = await api.highest_slow_score()
             await spread_leaders(api, split_keys)  # PD has moved the workload's leaders away from the store that split
             names = {store.id: cluster.servers.name_at(store.address) for store in await api.stores()}
-        except PdError as error:
-            raise EnvironmentFailure(f"the cluster could not be preloaded, because PD failed: {error}") from None
         await cluster.pd.look()
         leaders = ", ".join(sorted(f"{name} {census.leaders.get(store, 0)}" for store, name in names.items()))
         if census.lacking_leaders(len(names)):

@@ -61,11 +61,8 @@ def counting(code: ChangedCode | None) -> Iterator[LineCounts]:
     The counts are complete when these clusters have been removed.
     """
     counts = LineCounts()
-    token = _round.set((code, counts) if code and code.functions else None)
-    try:
+    with _round.set((code, counts) if code and code.functions else None):
         yield counts
-    finally:
-        _round.reset(token)
 
 
 class StoreCounters:

@@ -98,11 +98,9 @@ class KubernetesCluster(ClusterWithHosts):
     async def _verify_identity(self) -> None:
         """Verify that PD knows each pod, and adopt the addresses that PD has. Refuse faults with under 3 replicas."""
         assert self._api is not None
-        try:
+        with EnvironmentFailure.wrapping(PdError, "PD does not answer"):
             servers = await self._api.servers()
             replicas = await self._api.replicas()
-        except PdError as error:
-            raise EnvironmentFailure(f"PD does not answer: {error}") from None
         nodes: Any = self.hosts_file.nodes
         for name, node in nodes.items():
             own = f"{node.advertised.removesuffix('.svc')}."

@@ -115,10 +115,8 @@ def reserved(folder: Path) -> Iterator[None]:
         UsageError: there is no such folder.
         EnvironmentFailure: another command has reserved the folder.
     """
-    try:
+    with UsageError.wrapping(OSError, f"{folder} is not the folder of a search"):
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    except OSError as error:
-        raise UsageError(f"{folder} is not the folder of a search: {error.strerror}") from None
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -62,11 +62,9 @@ def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any])
 
 async def _ask_pd(url: str, access: Access) -> tuple[int, list[NodeEntry]]:
     await check_access(parse_pd_url(url), access, for_clients=False)
-    try:
+    with EnvironmentFailure.wrapping(PdError, "PD does not answer"):
         async with ScopedPdApi(parse_pd_url(url), access, HostsFile()) as api:
             return await api.cluster_id(), await api.servers()
-    except PdError as error:
-        raise EnvironmentFailure(f"PD does not answer: {error}") from None
 
 
 def _by_ssh(server: NodeEntry, reach: str) -> NodeEntry:

@@ -99,10 +99,8 @@ def _topology(value: Any) -> Deployment | str:
     """Accept a path, or the table in which a scenario or a tally has stored the content of that file."""
     if not isinstance(value, Mapping):
         return value if isinstance(value, Deployment) else FILE.convert(value)
-    try:
+    with UsageError.wrapping(msgspec.ValidationError, "the stored topology is damaged"):
         return msgspec.convert(value, Deployment)
-    except msgspec.ValidationError as error:
-        raise UsageError(f"the stored topology is damaged: {error}") from None
 
 
 TOPOLOGY: Final = FILE._replace(convert=_topology)

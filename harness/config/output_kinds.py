@@ -18,11 +18,9 @@ class OutputKind(NamedTuple):
 
     def require_replaceable(self, file: Path, where: str = "") -> None:
         """Raise a UsageError if writing this file would destroy something else. The message begins with ``where``."""
-        try:
+        with UsageError.wrapping(OSError, f"{where}cannot write {file}"):
             if not file.exists() or (file.is_file() and self._is_empty_or_marked(file)):
                 return
-        except OSError as error:
-            raise UsageError(f"{where}cannot write {file}: {error.strerror}") from None
         raise UsageError(f"{where}{file} exists and is not {self.title}: move it, or choose another name")
 
     def _is_empty_or_marked(self, file: Path) -> bool:

@@ -1,7 +1,8 @@
 """Errors and exit codes. This module imports only the standard library: it reports missing packages."""
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from enum import IntEnum
 lazy import difflib
 
@@ -45,11 +46,25 @@ class QuorumquakeError(Exception):
 
     code = ExitCode.INTERNAL
 
+    @classmethod
+    @contextmanager
+    def wrapping(cls, caught: type[Exception] | tuple[type[Exception], ...], problem: str) -> Iterator[None]:
+        """Raise a ``caught`` error of the block as ``PROBLEM: REASON``. The reason of an OSError names no file."""
+        try:
+            yield
+        except caught as error:
+            raise cls(f"{problem}: {getattr(error, 'strerror', None) or error}") from None
+
 
 class UsageError(QuorumquakeError):
     """The input is wrong: an unknown name, a bad value, a file that is not a history."""
 
     code = ExitCode.USAGE
+
+    @staticmethod
+    def at(place: object) -> AbstractContextManager[None]:
+        """Begin the message of a UsageError in the block with its place, such as a file."""
+        return UsageError.wrapping(UsageError, str(place))
 
 
 class EnvironmentFailure(QuorumquakeError):

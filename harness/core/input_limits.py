@@ -109,11 +109,8 @@ def open_regular(path: Path) -> BinaryIO:
 
 def read_bytes(path: Path, limit: InputLimit, open_file: Callable[[Path], BinaryIO] | None = None) -> bytes:
     """Return the content of a user's file or pipe. Raise a UsageError if it cannot be read or is too large."""
-    try:
-        with open_file(path) if open_file else path.open("rb") as file:
-            return read_limited(file, path, limit)
-    except OSError as error:
-        raise UsageError(f"cannot read {path}: {error.strerror}") from None
+    with UsageError.wrapping(OSError, f"cannot read {path}"), open_file(path) if open_file else path.open("rb") as file:
+        return read_limited(file, path, limit)
 
 
 def read_limited(file: BinaryIO, path: Path, limit: InputLimit) -> bytes:

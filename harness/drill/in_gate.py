@@ -70,13 +70,11 @@ def plan_drills(
     Raises:
         UsageError: a key or a value is wrong.
     """
-    try:
+    with UsageError.at("[drill]"):
         require_names("key", (name.replace("_", "-") for name in table), [*_KEYS, *_OTHER_KEYS])
         own = read_options({key: table[key] for key in table if key not in _OTHER_KEYS}, _KEYS)
         own["scenario"] = table.get("scenario", ())
         return _drills({**of_runs, **own, "seed": seed}, _read_limits(table.get("limits", [])), clusters)
-    except UsageError as error:
-        raise UsageError(f"[drill]: {error}") from None
 
 
 def _drills(

@@ -47,10 +47,8 @@ def plan_sides(options: Mapping[str, Any], limits: Sequence[DrillLimit], release
     of_a = {"seed": secrets.randbits(32), **options, **for_both_sides(options)}
     of_b = of_a | {"set": read_settings_list([*options.get("set", ()), *options["versus"]])}
     rows_a = _planned_rows(of_a)
-    try:
+    with UsageError.at("side B of --versus"):
         rows_b = _planned_rows(of_b)
-    except UsageError as error:
-        raise UsageError(f"side B of --versus: {error}") from None
 
     tests = most_tests([row.name for row in rows_a], options.get("judge", ()))
     repeats = options.get("repeat") or repeats_for_a_shift(tests)

@@ -27,12 +27,10 @@ _MOST_STEPS: Final = 200  # more than are ever drawn
 
 def read_program(file: Path) -> Program:
     """Return the program in a file. Raises UsageError if it has an unknown word or an impossible step."""
-    try:
+    with UsageError.wrapping((msgspec.DecodeError, RecursionError), f"{file} is not the program.json of a finding"):
         content = msgspec.json.decode(decode(read_bytes(file, TOML_SIZE)).text)
         _require_fields(content, file)
         program = msgspec.convert(content, Program)
-    except (msgspec.DecodeError, RecursionError) as error:
-        raise UsageError(f"{file} is not the program.json of a finding: {error}") from None
     most = request_steps.MOST_STEPS if program.requests else _MOST_STEPS
     if not 0 < len(program.steps) <= most:
         raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {most}")

@@ -68,13 +68,11 @@ class _StillCluster(WatchedCluster):
 
     async def start(self, on_step: OnStep = ignore_step) -> None:
         await super().start(on_step)
-        try:
+        with EnvironmentFailure.wrapping(PdError, "cannot stop the schedulers of PD"):
             async with PdApi(self.cluster.pd_addresses) as api:
                 for name in _SCHEDULE_LIMITS:
                     await api.change_setting(name, 0)
                 await until_pd(api.moving_regions, lambda moving: not moving, _LAST_MOVES_S)
-        except PdError as error:
-            raise EnvironmentFailure(f"cannot stop the schedulers of PD: {error}") from None
 
 
 class RequestSession(FuzzSession):

@@ -26,11 +26,9 @@ def record_settings(cluster: Cluster, result: FuzzResult) -> None:
 
 async def versions_of(cluster: Cluster, access: Access) -> list[str]:
     """Return the versions of the stores. Raises EnvironmentFailure."""
-    try:
+    with EnvironmentFailure.wrapping(PdError, "cannot ask PD for the versions of the stores"):
         async with PdApi(cluster.pd_addresses, access=access) as api:
             return sorted({store.version for store in await api.stores() if store.state != "Tombstone"})
-    except PdError as error:
-        raise EnvironmentFailure(f"cannot ask PD for the versions of the stores: {error}") from None
 
 
 async def resolve_left_locks(cluster: Cluster, access: Access, prefix: str) -> list[str]:

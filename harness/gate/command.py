@@ -45,10 +45,8 @@ def run_gate(
     gate, shared = read_gate(path), read_file(config)
 
     def plan() -> Suite:
-        try:
+        with UsageError.at(path):
             return plan_gate(path, gate, typed, shared)
-        except UsageError as error:
-            raise UsageError(f"{path}: {error}") from None
 
     return run_suite(plan, typed, junit, markdown, dry_run=dry_run)
 

@@ -63,10 +63,8 @@ def read_gate(path: Path) -> GateFile:
                 other = ', or write versions = ["..."] here' if name == "version" else ""
                 raise UsageError(f"{path}: {name} is an option of the runs; write it below the line [options]{other}")
             raise UsageError(f"{path}: {unknown_name('key', name, GateFile.__struct_fields__)}")
-    try:
+    with UsageError.wrapping(msgspec.ValidationError, str(path)):
         gate = msgspec.convert(_with_own_keys(content, path), GateFile)
-    except msgspec.ValidationError as error:
-        raise UsageError(f"{path}: {error}") from None
     if not gate.workloads and gate.drill is not None:
         if idle := [name for name in ("limits", "nemesis") if name in content]:
             key = "limits" if idle[0] == "limits" else "only"

@@ -84,10 +84,8 @@ def plan_lockstep(table: Mapping[str, Any], versions: Sequence[str], of_runs: Ma
     options |= {"version": versions[-1], "against": versions[0], "seed": seed}
     options["out"] = str(Path(of_runs.get("out", RUN["out"].default)) / versions[-1])
     options = with_enough_stores(options)
-    try:  # fuzz must refuse an option now, and not when its trial begins
+    with UsageError.at("[lockstep]"):  # fuzz must refuse an option now, and not when its trial begins
         servers = read_fuzz_options({**options, "requests": True})[0].docker
-    except UsageError as error:
-        raise UsageError(f"[lockstep]: {error}") from None
     assert servers is not None
     servers_of(servers, options["against"])
     return Lockstep(options)

@@ -33,10 +33,8 @@ class StoredGate(Suite):
         """Store the unknown result, and open the parts."""
         stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
         self._path = self.out / GATES / f"{stamp}-{secrets.token_hex(2)}{SUFFIX}"
-        try:
+        with EnvironmentFailure.wrapping(OSError, f"cannot make a folder in {self.out}"):
             self._path.parent.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot make a folder in {self.out}: {error.strerror}") from None
         self._store(ExitCode.UNKNOWN, "The gate has not ended", [])
         super().open()
 

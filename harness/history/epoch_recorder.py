@@ -2,7 +2,7 @@
 
 import contextlib
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -139,12 +139,8 @@ class EpochRecorder:
             with contextlib.suppress(FileNotFoundError):
                 run.columns.rename(first.columns)
 
-    @contextlib.contextmanager
-    def _writing(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot record to {self._folder.epochs}: {error.strerror}") from None
+    def _writing(self) -> contextlib.AbstractContextManager[None]:
+        return EnvironmentFailure.wrapping(OSError, f"cannot record to {self._folder.epochs}")
 
     def seal(self, number: int) -> None:
         """Close the history of an epoch, which gets no more entries."""

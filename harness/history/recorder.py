@@ -202,10 +202,8 @@ class _File:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._fd = -1
-        try:
+        with EnvironmentFailure.wrapping(OSError, f"cannot record to {path}"):
             self._fd = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_EXCL, 0o644)
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot record to {path}: {error.strerror}") from None
 
     def append(self, data: bytes) -> None:
         left = memoryview(data)

@@ -84,13 +84,11 @@ class RunFolder:
         """
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         parent = base / name
-        try:
+        with EnvironmentFailure.wrapping(OSError, f"cannot make a run folder in {parent}"):
             parent.mkdir(parents=True, exist_ok=True)
             path = _make_new(parent, f"{stamp}-{label}")
             path.joinpath(".probe").touch()  # the folder may exist and still refuse files
             path.joinpath(".probe").unlink()
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot make a run folder in {parent}: {error.strerror}") from None
         return RunFolder(path)
 
     def make_latest(self) -> None:
@@ -122,10 +120,8 @@ class RunFolder:
         Raises:
             EnvironmentFailure: it cannot be written.
         """
-        try:
+        with EnvironmentFailure.wrapping(OSError, f"cannot make {self.logs}"):
             self.logs.mkdir(exist_ok=True)
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot make {self.logs}: {error.strerror}") from None
         self.write_json(self.origin, {"epoch_ns": epoch_ns})
 
     @staticmethod
@@ -300,12 +296,10 @@ class Journal:
         """
         self._path = path
         self._next = 1
-        try:
+        with self._writing():
             if path.exists() and not path.is_file():
-                raise OSError(errno.EINVAL, "not a regular file")  # noqa: TRY301 (one place says it)
+                raise OSError(errno.EINVAL, "not a regular file")
             self._fd = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o644)
-        except OSError as error:
-            raise self._unwritable(error) from None
         content = read_regular(path)
         whole = content.rfind(b"\n") + 1
         if whole < len(content):
@@ -339,15 +333,13 @@ class Journal:
 
     def _append(self, entry: JournalEntry) -> None:
         line = msgspec.json.encode(entry) + b"\n"
-        try:
+        with self._writing():
             if os.write(self._fd, line) < len(line):
-                raise OSError(0, "the disk is full")  # noqa: TRY301 (one place says it)
+                raise OSError(0, "the disk is full")
             os.fsync(self._fd)
-        except OSError as error:
-            raise self._unwritable(error) from None
 
-    def _unwritable(self, error: OSError) -> EnvironmentFailure:
-        return EnvironmentFailure(f"cannot write the faults journal {self._path}: {error.strerror}")
+    def _writing(self) -> contextlib.AbstractContextManager[None]:
+        return EnvironmentFailure.wrapping(OSError, f"cannot write the faults journal {self._path}")
 
 
 def open_entries(path: Path) -> list[JournalEntry]:

@@ -223,11 +223,9 @@ def remove_recording(path: Path) -> None:
         UsageError: the file is not a recording.
         EnvironmentFailure: it cannot be deleted.
     """
-    try:
+    with EnvironmentFailure.wrapping(OSError, f"cannot record to {path}"):
         if path.exists() and _clock_at_start(path):
             path.unlink()
-    except OSError as error:
-        raise EnvironmentFailure(f"cannot record to {path}: {error.strerror}") from None
 
 
 _OPEN: Final[WeakSet[SharedHistory]] = WeakSet()

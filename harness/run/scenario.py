@@ -353,10 +353,8 @@ def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: 
         modes = {name: _MODES[name].read(mode, f"{place}{name}") for name, mode in given.items()}
         start = MOMENT.read(start, f"{place}at")
         thread = client.read(thread, f"{place}client")
-        try:
+        with UsageError.wrapping((ValueError, TypeError, LookupError), f"{place}the workload cannot carry it out"):
             encoder.encode(Op(0, start, thread, INVOKE, str(f), value))
-        except (ValueError, TypeError, LookupError) as error:
-            raise UsageError(f"{place}the workload cannot carry it out: {error}") from None
         operations.append(PlannedOp(start, thread, str(f), value, modes))
     return tuple(operations)
 
@@ -364,10 +362,8 @@ def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: 
 def _json_value(text: Any, place: str) -> Any:
     if isinstance(text, str) and is_too_deep(f"[{text}]".encode()):  # the operation is one more level
         raise UsageError(f"{place}value: {TOO_DEEP}")
-    try:
+    with UsageError.wrapping((msgspec.DecodeError, TypeError), f"{place}value must be a string with JSON"):
         return msgspec.json.decode(text)
-    except (msgspec.DecodeError, TypeError) as error:
-        raise UsageError(f"{place}value must be a string with JSON: {error}") from None
 
 
 def _take(table: dict[str, Any], name: str, place: str) -> Any:

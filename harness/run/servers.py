@@ -108,10 +108,8 @@ def _completed(options: DockerOptions, zones: str, sites: WantedSites | None) ->
     require_fitting(options)
     if options.kv_config:
         settings = functools.reduce(laid_over, store_layers(options).values(), plain_settings(options, "tikv"))
-        try:
+        with UsageError.at(options.files_of("tikv")):
             require_types("tikv", settings)
-        except UsageError as error:
-            raise UsageError(f"{options.files_of('tikv')}: {error}") from None
     if options.sources_of("tikv") and (refused := ClusterSetup(options, RunNeeds()).why_refused()):
         raise UsageError(f"{options.sources_of('tikv')}: TiKV refuses {refused}")
     return options
@@ -125,16 +123,14 @@ def _with_labels(options: DockerOptions, zones: str, sites: WantedSites | None) 
         read_settings(options.pd_config)  # for its messages
     pd = plain_settings(options, "pd")
     replicas = replicas_of(options)
-    try:
+    with UsageError.at(options.sources_of("pd") or options.placement_rules):
         require_types("pd", laid_over(pd, table_with(MAX_REPLICAS, options.replicas)) if options.replicas else pd)
         if value_at(pd, MAX_REPLICAS) == replicas > options.kv:
-            raise UsageError(f"max-replicas = {replicas} needs as many stores: add --kv {replicas}")  # noqa: TRY301
+            raise UsageError(f"max-replicas = {replicas} needs as many stores: add --kv {replicas}")
         labels = _labels(options, *location_keys(pd), zones.split(",") if zones else [])
         labels = sites.assign(labels, options.kv) if sites else labels
         if labels:
             require_placement(labels, pd, min(replicas, options.kv))
-    except UsageError as error:
-        raise UsageError(f"{options.sources_of('pd') or options.placement_rules}: {error}") from None
     of_file = replicas if replicas != USUAL_REPLICAS and 0 < replicas <= MOST_REPLICAS else None  # faults go by it
     return dataclasses.replace(options, labels=labels, replicas=options.replicas or of_file)
 

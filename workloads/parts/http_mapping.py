@@ -236,10 +236,8 @@ def read_mapping(text: str) -> PaymentService:
     Raises:
         UsageError: something in it is wrong.
     """
-    try:
+    with UsageError.wrapping(msgspec.ValidationError, "the mapping is wrong"):
         return msgspec.convert(parse_toml(text, "the mapping"), PaymentService)
-    except msgspec.ValidationError as error:
-        raise UsageError(f"the mapping is wrong: {error}") from None
 
 
 def _check_expression(expression: str) -> None:

@@ -68,15 +68,13 @@ class SharedBackupFolder:
             return [], {}
         self._folder = self._find_folder()
         own = self._folder / node
-        try:
+        with EnvironmentFailure.wrapping(OSError, f"cannot make the folder of the backups in {own}"):
             own.mkdir(parents=True, exist_ok=True)
             (own / "plain-file").touch()
             self.paths.here.mkdir(exist_ok=True)
             self.paths.here.chmod(0o777)  # an image may run TiKV as any user
             if not (own / "storage").is_symlink():  # an upgraded store keeps its fault
                 self._redirect(node, "")
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot make the folder of the backups in {own}: {error.strerror}") from None
         return [
             Mount(f"{_MOUNT_POINT}/own", str(own), "bind"),
             Mount(f"{_MOUNT_POINT}/files", str(self.paths.here), "bind"),

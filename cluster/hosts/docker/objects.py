@@ -202,7 +202,7 @@ def removing_disks(engine: Engine, cluster: str) -> Iterator[list[str]]:
     if os.geteuid() != 0:
         raise EnvironmentFailure(f"the cluster {cluster!r} has disks, and {why_no_disks()}: remove it as root")
     disks = [LoopDisk(each) for each in sorted(folder.glob("*")) if each.name != BACKUP_FOLDER]
-    try:
+    with EnvironmentFailure.wrapping(OSError, f"cannot remove the disks in {folder}"):
         for disk in disks:
             disk.thaw()
         yield [str(disk.folder) for disk in disks]
@@ -212,5 +212,3 @@ def removing_disks(engine: Engine, cluster: str) -> Iterator[list[str]]:
             shutil.rmtree(folder / BACKUP_FOLDER)
         with contextlib.suppress(FileNotFoundError):
             folder.rmdir()
-    except OSError as error:
-        raise EnvironmentFailure(f"cannot remove the disks in {folder}: {error.strerror}") from None

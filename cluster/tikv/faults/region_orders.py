@@ -21,15 +21,13 @@ class PdOrders:
         This changes settings, so it outlasts a change of PD's leader. PD still completes a joint change that we cancel.
         """
         api = self._api
-        try:
+        with EnvironmentFailure.wrapping(PdError, "PD does not take the settings of a storm"):
             self._ids = {self._name_at(store.address): store.id for store in await api.stores()}
             await api.stop_moving_replicas()
             await api.change_setting("leader-schedule-limit", 0)
             await api.remove_scheduler("evict-slow-store-scheduler")
             await api.lift_store_limits()
             await api.withdraw(*await api.moving_regions())
-        except PdError as error:
-            raise EnvironmentFailure(f"PD does not take the settings of a storm: {error}") from None
 
     async def order_split(self, region: int, key: bytes) -> str:
         """Order a split."""

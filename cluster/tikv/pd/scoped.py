@@ -95,12 +95,10 @@ class ScopedPdApi(PdApi):
             UsageError: it has another id, or a node that PD does not know.
             EnvironmentFailure: PD does not answer.
         """
-        try:
+        with EnvironmentFailure.wrapping(PdError, "PD does not answer"):
             own = await self.cluster_id()
             servers = await self.servers()
             replicas = await self.replicas()
-        except PdError as error:
-            raise EnvironmentFailure(f"PD does not answer: {error}") from None
         if not self._file.cluster_id:
             raise UsageError(f"{path} has no cluster-id: if it describes this cluster, add `cluster-id = {own}`")
         if self._file.cluster_id != own:

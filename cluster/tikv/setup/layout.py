@@ -225,11 +225,8 @@ def _own_config(name: str) -> bytes:
 
 def _plain_config(options: DockerOptions, role: str) -> bytes:
     if own := options.pd_config if role == "pd" else options.kv_config:
-        try:
-            with Path(own).open("rb") as file:
-                return read_limited(file, Path(own), TOML_SIZE)
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot read {own}: {error.strerror}") from None
+        with EnvironmentFailure.wrapping(OSError, f"cannot read {own}"), Path(own).open("rb") as file:
+            return read_limited(file, Path(own), TOML_SIZE)
     content = _own_config(role)
     if role == "pd":
         replicas = USUAL_REPLICAS if options.kv >= USUAL_REPLICAS else 1

@@ -78,16 +78,14 @@ def require_fitting(options: DockerOptions) -> None:
     if options.has_rules and value_at(plain_settings(options, "pd"), _USES_RULES) is False:
         raise UsageError(f"sites and placement rules need PD's {_USES_RULES}: add --set pd.{_USES_RULES}=true")
     if rules := options.placement_rules:
-        try:
+        with UsageError.at(rules):
             require_satisfiable(
                 rules.rules, list(labels_of_stores(options).values()), are_of_topology=bool(options.topology)
             )
             if options.replicas != rules.voters:
-                raise UsageError(f"it has {count(rules.voters, 'voter')}, but the cluster has {options.replicas}")  # noqa: TRY301
+                raise UsageError(f"it has {count(rules.voters, 'voter')}, but the cluster has {options.replicas}")
             if options.sites:
                 _require_voters_of_sites(options, rules.rules)
-        except UsageError as error:
-            raise UsageError(f"{rules}: {error}") from None
     if (priorities := options.pd_priorities) and (members := len(priorities.values)) != options.pd:
         raise UsageError(f"{priorities} has {members} members of PD, and the cluster {options.pd}: add --pd {members}")
     if options.sites and (wrong := set(preferred_members(options)) & set(members_among(options.sites.second))):

@@ -33,13 +33,11 @@ def read_topology(file: str) -> Deployment:
         UsageError: it is neither, or something in it is wrong.
     """
     decoded = decode(read_bytes(Path(file), YAML_SIZE))
-    try:
+    with UsageError.at(file):
         described = _described(decoded.text)
         found = _typed(described.deployment)
         assumed = [f"assumed {decoded.assumption}"] if decoded.assumption else []
         return _for_docker(replace(found, file=file, notes=[*found.notes, *assumed]), described)
-    except UsageError as error:
-        raise UsageError(f"{file}: {error}") from None
 
 
 def _described(text: str) -> Described:

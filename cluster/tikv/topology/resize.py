@@ -125,10 +125,8 @@ def _for_rules(
     wanted = max(given.replicas, min(len(own), given.replicas + 1))
     if wanted >= len(own) or not has_labels or deployment.open_labels is not None:  # the harness invents the labels
         return deployment, wanted
-    try:
+    with UsageError.at(given):
         require_satisfiable(given.rules, [store.labels for store in own], are_of_topology=True)
-    except UsageError as error:
-        raise UsageError(f"{given}: {error}") from None
 
     def candidates(rule: Rule) -> list[int]:
         admitted = [store for store in own if rule.admits(store.labels)]

@@ -84,10 +84,8 @@ def wanted_sites(chosen: Mapping[str, Any], pd_config: Table) -> WantedSites | N
             f"set it, add --two-sites, or choose the other disasters with --only {others}"
         )
     settings = (_USUAL if may_invent else {}) | auto_sync.settings_in(topology, pd_config)
-    try:
+    with UsageError.at(files or "--set"):
         _require_settings(settings)
-    except UsageError as error:
-        raise UsageError(f"{files or '--set'}: {error}") from None
     voters = auto_sync.voters_of(settings)
     allowed = {"zones": (), "replicas": (voters,), "kv": (voters, voters + 1)}
     if wrong := [f"--{name}" for name, values in allowed.items() if chosen.get(name) and chosen[name] not in values]:

@@ -42,11 +42,9 @@ class Corpus:
 
     def __init__(self, path: Path, continued: Path | None = None) -> None:
         self._path = path
-        try:
+        with UsageError.wrapping(OSError, f"--corpus needs a writable folder, which {path} is not"):
             path.mkdir(parents=True, exist_ok=True)
             tempfile.TemporaryFile(dir=path).close()
-        except OSError as error:
-            raise UsageError(f"--corpus needs a writable folder, which {path} is not: {error.strerror}") from None
         own = self._file_of(continued) if continued else None
         files = sorted(file for file in path.glob(f"*{_SUFFIX}") if file != own)  # their names begin with a time
         self.rounds = [round_ for file in files[-_SEARCHES:] for round_ in _read(file)]

@@ -39,13 +39,10 @@ class Spreadsheet(Translation):
 
     def __init__(self, original: Source, rows: Callable[[], tuple[list[str], Body]], given: Given, title: str) -> None:
         """Translate the table whose header and body ``rows()`` returns. Raise a UsageError if it is no history."""
-        try:
-            with tempfile.TemporaryFile() as file:
-                sheet = _read_sheet(original, *rows(), given)
-                title = f"{title} (an index is the number of a row)"
-                super().__init__(original, file, _convert(sheet, file), title, sheet.doubts)
-        except TableError as error:
-            raise UsageError(f"{original.name} is not a history: {error}") from None
+        with UsageError.wrapping(TableError, f"{original.name} is not a history"), tempfile.TemporaryFile() as file:
+            sheet = _read_sheet(original, *rows(), given)
+            title = f"{title} (an index is the number of a row)"
+            super().__init__(original, file, _convert(sheet, file), title, sheet.doubts)
         self.mapping = as_option(sheet, given)
 
 
