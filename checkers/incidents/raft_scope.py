@@ -4,6 +4,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.fault_table import RAFT, nemesis_row
 from quorumquake.harness.history.faults import InjectedFault
@@ -86,9 +87,7 @@ def _read_rule(fault: InjectedFault) -> tuple[_Recorded, int, list[list[str]]] |
     """Return a fault's rule, its region (0 for all) and the ends of its links; None if it has counted no message."""
     if fault.kind not in _KINDS or fault.error is not None:
         return None
-    try:
-        rule = msgspec.convert(fault.plan | fault.measured | fault.removal, _Recorded)
-    except msgspec.ValidationError:
+    if (rule := convert_or(fault.plan | fault.measured | fault.removal, _Recorded, None)) is None:
         return None
     region = 0 if rule.region == "all" else rule.region
     links, roles = rule.links, dict[str, str]()

@@ -13,6 +13,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.op import CLIENT_MISTAKES
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import count, instant, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
@@ -98,10 +99,7 @@ class LibraryMistakes:
 
 def _transactions_of(mistake: Mistake) -> tuple[int, ...]:
     """Return the start_ts of the transaction concerned, and those of the owners of locks that its reads ignored."""
-    try:
-        accusation = msgspec.convert(mistake.facts or {}, _Accusation)
-    except msgspec.ValidationError:  # the review of the accusations reports that
-        accusation = _Accusation()
+    accusation = convert_or(mistake.facts or {}, _Accusation, _Accusation())  # the review reports a damaged one
     parts = (accusation, *accusation.breaches)
     others = (txn.start_ts for part in parts for txn in (part.owner, part.txn) if txn)
     return tuple(dict.fromkeys(filter(None, (mistake.start_ts, *others))))

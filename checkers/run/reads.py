@@ -17,6 +17,7 @@ from quorumquake.checkers.run.latencies import Latencies, Rounding, counted, lat
 from quorumquake.checkers.run.planned_starts import Load
 from quorumquake.checkers.run.stats import clients_work
 from quorumquake.harness.core.op import READ, STALE_READ, Op, ReadFrom
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 
@@ -139,7 +140,4 @@ def _planned(
 
 
 def _notes_of(op: Op) -> _Notes | None:
-    try:
-        return msgspec.convert(op.ext or {}, _Notes)
-    except msgspec.ValidationError:  # notes of a user's own client
-        return None
+    return convert_or(op.ext or {}, _Notes, None)  # a user's own client may write other notes

@@ -1,12 +1,12 @@
 """Collects what the proofs of the shipped findings need of a run."""
 
-import contextlib
 from typing import Final
 
 import msgspec
 
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import read_description
@@ -31,9 +31,7 @@ class _Described(msgspec.Struct):
 
 def record_of(spec: RunSpec, case: CheckCase, results: Results) -> RunRecord:
     """Return the record of the run that is being checked, whose ``results`` so far have its broken rules."""
-    described = _Described()
-    with contextlib.suppress(msgspec.ValidationError):
-        described = msgspec.convert(case.folder and read_description(case.folder), _Described)
+    described = convert_or(case.folder and read_description(case.folder), _Described, _Described())
     return RunRecord(
         case.history,
         _tested_versions(spec, described),

@@ -8,6 +8,7 @@ import msgspec
 from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, LABELS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.credentials import without_secrets
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import abridged, count, duration, listed, printable
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.spec import read_description
@@ -70,10 +71,7 @@ def other_debug_info(a: Sequence[RunFolder], b: Sequence[RunFolder]) -> list[str
 
 
 def _described(folder: RunFolder) -> _Described:
-    try:
-        return msgspec.convert(read_description(folder), _Described)
-    except msgspec.ValidationError:
-        return _Described()
+    return convert_or(read_description(folder), _Described, _Described())
 
 
 def _settings(folder: RunFolder) -> list[str]:

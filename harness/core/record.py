@@ -20,6 +20,14 @@ from quorumquake.harness.core.text import printable
 _UNDECODABLE = (ValueError, msgspec.MsgspecError, RecursionError)
 
 
+def convert_or[T, D](value: Any, type_: type[T], default: D) -> T | D:
+    """Return a part of a stored file as this type, or ``default`` if it is damaged or has another shape."""
+    try:
+        return msgspec.convert(value, type_)
+    except msgspec.ValidationError:
+        return default
+
+
 class Folder(Protocol):
     """A run folder."""
 

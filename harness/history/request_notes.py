@@ -9,9 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
-import msgspec
-
 from quorumquake.harness.core.op import READ, READBACK, REQUEST_FAULTS, STALE_READ, Op, transactions_in
+from quorumquake.harness.core.record import convert_or
 
 REQUEST_ROUND: Final = "requests"  # the kind of fault
 Note = tuple[str, str, str, int]  # the fault, the request, the key and the milliseconds
@@ -36,8 +35,8 @@ class _Fault(Protocol):
 
 def count_request_faults(faults: Iterable[_Fault]) -> dict[str, dict[str, int]]:
     """Return for each kind of request how often it had each fault."""
-    counts = (_read(each.measured.get("counts"), dict[str, int]) for each in faults if each.kind == REQUEST_ROUND)
-    total = sum(map(Counter[str], counts), Counter[str]())
+    counts = (each.measured.get("counts") for each in faults if each.kind == REQUEST_ROUND)
+    total = sum((Counter[str](convert_or(each, dict[str, int], {})) for each in counts), Counter[str]())
     found: dict[str, dict[str, int]] = {}
     for name, count in total.most_common():
         fault, _, request = name.partition(" ")
@@ -53,7 +52,7 @@ def afterwards_in(faults: Iterable[_Fault]) -> dict[int, list[Note]]:
     found: dict[int, list[Note]] = {}
     for fault in faults:
         rows = fault.measured.get("afterwards") if fault.kind == REQUEST_ROUND else None
-        for start_ts, *note in _read(rows, list[tuple[int, str, str, str, int]]) or ():
+        for start_ts, *note in convert_or(rows, list[tuple[int, str, str, str, int]], ()):
             found.setdefault(start_ts, []).append(tuple(note))
     return found
 
@@ -69,11 +68,12 @@ def request_words(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> l
 def request_notes(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> list[Note]:
     """Return the faults of an operation's requests, also those in ``afterwards``, which came after its completion."""
     ext = completion.ext or {}
-    notes: list[Note] = (_read(ext[REQUEST_FAULTS], list[Note]) or []) if REQUEST_FAULTS in ext else []
+    notes: list[Note] = convert_or(ext[REQUEST_FAULTS], list[Note], []) if REQUEST_FAULTS in ext else []
     # A read may use the start_ts of another transaction, but sends nothing after its completion.
     if afterwards and completion.f not in (READ, STALE_READ, READBACK):
         for each in transactions_in(completion):
-            notes += afterwards.get(_read(each.get("start_ts"), int), ())
+            if (start_ts := convert_or(each.get("start_ts"), int, None)) is not None:
+                notes += afterwards.get(start_ts, ())
     return notes and [note for note in notes if note[0] in _SENTENCES]
 
 
@@ -87,11 +87,3 @@ def note_phrase(fault: str, request: str, key: str, ms: int) -> str:
 def fault_phrase(fault: str, request: str, ms: int) -> str:
     """Say what a fault did to a request of an operation: ``its prewrite arrived 319 ms late``."""
     return _SENTENCES.get(fault, "its {request} had the fault {fault}").format(request=request, ms=ms, fault=fault)
-
-
-def _read(value: Any, kind: Any) -> Any:
-    """Return a value of a history if it has this type, else None."""
-    try:
-        return msgspec.convert(value, kind)
-    except msgspec.ValidationError:
-        return None

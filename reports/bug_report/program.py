@@ -11,6 +11,7 @@ from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import REMOVED, without_secrets
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
@@ -31,10 +32,7 @@ _PLACEHOLDERS: Final = frozendict({f"--{name}": RUN[name].type.metavar for name 
 
 def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_cluster: bool) -> IssueFacts:
     """Return the facts on a finding. If ``finding`` is None, they are about the crashes that no program explains."""
-    try:
-        servers = msgspec.convert(result.servers, Servers)
-    except msgspec.ValidationError:
-        servers = Servers()
+    servers = convert_or(result.servers, Servers, Servers())
     commits = {f"commit of {role}": listed(hashes) for role, hashes in servers.git_hashes.items() if hashes}
     versions = {"TiKV": listed(result.versions), "client-go": result.client or "not recorded", **commits}
     if result.of_requests:

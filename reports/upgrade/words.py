@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
-import msgspec
-
 from quorumquake.checkers.run.upgrade import UPGRADE, UpgradeStep, steps_around
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import count, duration, listed, printable
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
@@ -16,10 +15,7 @@ _NAME: Final = 40  # characters of a node or a release
 
 def steps_in(results: Results) -> list[UpgradeStep]:
     """Return the steps of the rolling upgrade; none if the run had no upgrade, or the results are damaged."""
-    try:
-        return msgspec.convert(results.details_of(UPGRADE).get("steps", []), list[UpgradeStep])
-    except msgspec.ValidationError:
-        return []
+    return convert_or(results.details_of(UPGRADE).get("steps", []), list[UpgradeStep], [])
 
 
 def upgrade_words(steps: Sequence[UpgradeStep]) -> str:

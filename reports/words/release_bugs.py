@@ -1,6 +1,5 @@
 """Says what the tested release is known to have: in two sentences."""
 
-import contextlib
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -9,6 +8,7 @@ import msgspec
 from quorumquake.harness.config.image_names import LOCAL_TAG, split_image
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.known import UNRELEASED
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
@@ -49,9 +49,7 @@ def builds_of(folder: RunFolder) -> list[Build]:
 
 def described_builds(description: Any) -> list[Build]:
     """Return the real servers in the description of a cluster, as ``builds_of`` does. It may be damaged."""
-    about = _Described()
-    with contextlib.suppress(msgspec.ValidationError):
-        about = msgspec.convert(description, _Described)
+    about = convert_or(description, _Described, _Described())
     if about.kind == "simulated" or about.pd_version is None:
         return []
     stores, pd, source = sorted(set(store_versions(about.stores))) or [""], about.pd_version, about

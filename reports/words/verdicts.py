@@ -3,8 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, get_args
 
-import msgspec
-
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, CLIENT_LIBRARY, FALSE_FAILURE, REPEATED_WRITE
 from quorumquake.checkers.incidents.gist import further_crashes, gist
@@ -15,6 +13,7 @@ from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.stalls.checker import PROBING
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.op import CommitMode, ServedAs
+from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import abridged, count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Doubt, Incident, Verdict
@@ -330,10 +329,7 @@ def exits_in(results: Results) -> list[ServerExit]:
 
 
 def _exits(details: Mapping[str, Any]) -> list[ServerExit]:
-    try:
-        return msgspec.convert(details.get("exits", []), list[ServerExit])
-    except msgspec.ValidationError:
-        return []
+    return convert_or(details.get("exits", []), list[ServerExit], [])
 
 
 def note_of(verdict: Verdict) -> str:
