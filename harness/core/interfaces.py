@@ -56,7 +56,7 @@ class Generator(Protocol):
         """
         ...
 
-    def update(self, op: Op) -> None:
+    def update(self, op: Op, /) -> None:
         """Receive an operation that was invoked or completed."""
         ...
 
