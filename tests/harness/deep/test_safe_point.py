@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.sim import percolator, wire
+from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.harness.core.op import COLLECT, FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.deep.feature import Deep
@@ -69,14 +70,23 @@ def test_an_operation_that_hangs_holds_the_safe_point_until_some_time_after_its_
 @pytest.mark.long
 @pytest.mark.parametrize(("workload", "seed"), [("bank", 1), ("backup", 2), ("time-travel", 3)])
 def test_no_server_gets_a_read_or_a_prewrite_below_the_safe_point(monkeypatch, workload, seed):
-    """PD's clock jumps by minutes in these runs, and operations hang."""
-    raised, margins = [0], []
+    """PD's clock jumps by minutes in these runs, and operations hang.
+
+    Stale reads do not count: a store that was paused still answers those of operations that ended long ago.
+    """
+    raised, margins, stale_views = [0], [], [None]
+
+    def without_locks(mvcc, right=Mvcc.without_locks):
+        stale_views.append(right(mvcc))
+        return stale_views[-1]
+
+    monkeypatch.setattr(Mvcc, "without_locks", without_locks)
     for kind in (wire.Get, wire.BatchGet, wire.Scan, wire.Prewrite, wire.PessimisticLock, wire.ScanLocks):
 
         def spy(mvcc, command, right=percolator.EVALUATE[kind]):
             if isinstance(command, wire.ScanLocks):  # the first step of a collection
                 raised.append(command.max_ts)
-            else:
+            elif mvcc is not stale_views[-1]:
                 margins.append((getattr(command, "ts", 0) or command.start_ts) - max(raised))
             return right(mvcc, command)
 
