@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.text import count, instant
+from quorumquake.harness.core.text import count, instant, listed
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.costs import Costs, costs_of
@@ -57,12 +57,12 @@ def _table(lines: Sequence[Line]) -> list[Block]:
     table, notes = cost_table(lines, 1, titles=Level.SCREEN), remark_notes(lines)
     earlier = [replace(row, level=Level.SUMMARY) for row in table.rows[:-_SCREEN_ROWS]]
     further = [replace(note, level=Level.SUMMARY) for note in notes[_SCREEN_NOTES:]]
-    omitted = f"The first screen omits {count(len(earlier), 'row')} and {count(len(further), 'note')}."
+    omitted = [count(len(parts), noun) for noun, parts in (("row", earlier), ("note", further)) if parts]
     return [
         replace(table, rows=[*earlier, *table.rows[-_SCREEN_ROWS:]]),
         *notes[:_SCREEN_NOTES],
         *further,
-        Paragraph(omitted if earlier or further else "", is_caption=True),
+        Paragraph(f"The first screen omits {listed(omitted)}." if omitted else "", is_caption=True),
     ]
 
 

@@ -116,6 +116,14 @@ def test_check_gives_the_costs_again_in_80_columns(long_lab, tmp_path, checked, 
     assert max(map(len, table.splitlines())) <= 80
 
 
+def test_the_first_screen_counts_only_what_it_omits(long_lab, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("quorumquake.reports.lab.section._SCREEN_ROWS", 1)
+    monkeypatch.setattr("quorumquake.reports.lab.section._SCREEN_NOTES", 100)
+    invoke(["check", str(shutil.copytree(long_lab[0].folder.path, tmp_path / "run"))])
+    [line] = [line for line in capsys.readouterr().out.splitlines() if "omits" in line]
+    assert ("rows" in line, "note" in line) == (True, False)
+
+
 @pytest.mark.parametrize("content", [None, b'{"type":"regions","time":1,"since":5,"of_accounts":[],"leaders":{}}\n'])
 def test_a_damaged_record_costs_only_the_figures(long_lab, tmp_path, checked, content):
     copy = shutil.copytree(long_lab[0].folder.path, tmp_path / "run")
