@@ -2,7 +2,7 @@
 
 import functools
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -49,6 +49,7 @@ def judge_file(
     report: Report = ignore,
     known: Sequence[KnownAnomaly] = (),
     sha256: bool = True,
+    opened: Callable[[Source], None] = lambda _: None,
 ) -> tuple[Results, History]:
     """Judge a history that has no run folder.
 
@@ -66,11 +67,13 @@ def judge_file(
         report: receives intermediate results, which count if the check does not finish.
         known: the anomalies that are accepted.
         sha256: whether to compute ``history_sha256``, which takes a tenth of the time of a quick check.
+        opened: receives the open file before it is read; a pipe can be opened only once.
 
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
     source = path if isinstance(path, Source) else open_history(path)
+    opened(source)
     check = _FileCheck(kind, tuple(models), key_order, total, initial, order, deadline, known)
     return check.judge(source, Given(columns, ignore_fields), report, sha256=sha256)
 

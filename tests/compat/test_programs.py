@@ -29,6 +29,13 @@ def test_each_name_in_the_manual_of_the_release_exists():
     assert [name for name in NAMES.split() if not hasattr(quorumquake, name)] == []
 
 
+def test_judge_file_passes_on_the_file_that_it_has_opened(tmp_path):
+    file, opened = tmp_path / "history.edn", []
+    file.write_text("".join(f"{{:type :{kind} :f :write :value 1 :process 0}}\n" for kind in ("invoke", "ok")))
+    results, _ = quorumquake.judge_file(file, opened=opened.append)
+    assert (results.valid, len(opened)) == (True, 1)
+
+
 @pytest.mark.long
 @pytest.mark.usefixtures("at_home")
 def test_a_program_works(tmp_path):
