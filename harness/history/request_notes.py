@@ -52,8 +52,8 @@ def afterwards_in(faults: Iterable[_Fault]) -> dict[int, list[Note]]:
     found: dict[int, list[Note]] = {}
     for fault in faults:
         rows = fault.measured.get("afterwards") if fault.kind == REQUEST_ROUND else None
-        for start_ts, *note in convert_or(rows, list[tuple[int, str, str, str, int]], ()):
-            found.setdefault(start_ts, []).append(tuple(note))
+        for row in convert_or(rows, list[tuple[int, str, str, str, int]], ()):
+            found.setdefault(row[0], []).append(row[1:])
     return found
 
 
