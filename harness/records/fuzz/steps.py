@@ -10,7 +10,7 @@ from quorumquake.harness.records.fuzz.requests import Sent
 
 KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next
 ABSENT: Final = ""
-INITIAL: Final = frozendict({"a": "0", "b": ABSENT, "c": "0", "d": ABSENT})
+INITIAL: Final = {"a": "0", "b": ABSENT, "c": "0", "d": ABSENT}
 OLD: Final = "old"  # the value of the versions that ``old-versions`` puts below the initial one
 MOST_TXNS: Final = 4
 
