@@ -14,7 +14,7 @@ from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
 
-Role = Literal["pd", "tikv"]
+Role = Literal["pd", "tikv", "tidb"]
 
 
 class Node(msgspec.Struct, frozen=True):

@@ -35,6 +35,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         proxy: stands between the clients and the servers, or the service, if a fault needs it.
         routes: ``SERVER=PROXY`` for each server that the clients reach through the proxy.
         names: name and address of each server whose name this machine does not know.
+        tidb_addresses: ``HOST:PORT`` for SQL of each TiDB server, by its name; also before ``start``.
         preferred_members: the members of PD with the highest priority; none if all have the same.
         sites: those of DR Auto-Sync; None unless the harness has set that mode up.
         name_at: returns the name of the node at ``HOST:PORT``.
@@ -67,6 +68,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     proxy: Proxy | None = None
     routes: Sequence[str] = ()
     names: tuple[tuple[str, str], ...] = ()
+    tidb_addresses: Mapping[str, str] = frozendict()
     preferred_members: tuple[str, ...] = ()
     sites: Sites | None = None
     name_at: Callable[[str], str] = str

@@ -80,6 +80,7 @@ class TikvCluster(HostCluster):
             proxy=links.proxy,
             routes=links.routes,
             names=self.access.names,
+            tidb_addresses={server.name: server.host_port for server in self.servers.of("tidb")},
             name_at=self.servers.name_at,
             lookout=partial(TikvLookout, self.pd_addresses, self.api.access, self.servers.name_at),
         )
@@ -118,7 +119,7 @@ class TikvCluster(HostCluster):
         if self.api.access.keyspace and not boot:
             await check_keyspace(self.api)
         await wait_until_ready(self.api, stores, check, is_new=boot)
-        if boot and split_keys:
+        if boot and (split_keys or self.servers.of("tidb")):
             await wait_for_votes(self.api, self.facilities().timers().election_ms / 2 / 1000)  # the shortest timeout
         warnings = [] if boot else await self._readmit_stores(on_step)
         refusing: set[int] = set()

@@ -58,7 +58,7 @@ class NodeUpgrades:
             UsageError: it would be a downgrade, or no change.
             EnvironmentFailure: a program of an image does not start.
         """
-        old = await read_versions(run, layout, layout.options.version)
+        old = await read_versions(run, layout)
         self.versions = await read_versions(run, layout, self.tag)
         self.images = {role: layout.image(role, self.tag) for role in old}
         pairs = {role: (old[role], self.versions[role]) for role in old}

@@ -20,7 +20,7 @@ from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.leaks import StoreHoldings
 from quorumquake.cluster.tikv.pd.labels import wait_for_spread
-from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv.setup.placement_rules import preferred_members
 from quorumquake.cluster.tikv.setup.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv_in_docker.abilities import ClusterWithAbilities
@@ -28,9 +28,11 @@ from quorumquake.cluster.tikv_in_docker.existing import layout_of
 from quorumquake.cluster.tikv_in_docker.kept_data import save_data
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library
+from quorumquake.harness.config.server_settings import GLOBAL, settings_of_role
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.aio import real_time_runner
+lazy from quorumquake.cluster.tidb.start import require_driver, start_tidb
 
 
 class DockerCluster(ClusterWithAbilities):
@@ -165,6 +167,8 @@ class DockerCluster(ClusterWithAbilities):
         if self._remote and self._client != library.CLIENT_GO and self._origin != "to stay":
             name = self._client if isinstance(self._client, str) else self._client.title
             raise UsageError(f"{name} cannot reach a remote Docker engine: use --client {library.CLIENT_GO}")
+        if self.layout.options.tidb:
+            require_driver()
         self.lock()
         self._logs.begin()
         if self._origin == "existing":
@@ -179,12 +183,16 @@ class DockerCluster(ClusterWithAbilities):
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
         await self._verify_set()
+        if self.layout.options.tidb:
+            variables = settings_of_role(self.layout.options.set, GLOBAL)
+            self.facts |= await start_tidb(self.servers, variables, on_step, boot=self._origin != "existing")
+            await self.pd.look()  # its system tables have regions of their own
         self.facts |= await wait_for_spread(self.api, self.layout.options, on_step)
         await self._prepare_faults()
         self.facts |= await self._image_ids()
         self.facts["machine"] = await asyncio.to_thread(locality.describe_machine, self._engine, self.shares_machine)
         if self._origin == "for a run":
-            self.facts["settings"] = {role: self.setup.public_settings(role) for role in PROGRAMS}
+            self.facts["settings"] = {role: self.setup.public_settings(role) for role in self.layout.options.counts}
             self.facts["has_failpoints"] = await self.failpoints.exist()
         if self.zoned:
             self.facts |= await self.zoned.begin(on_step)
@@ -202,7 +210,7 @@ class DockerCluster(ClusterWithAbilities):
         await self.preloader.require_space(self._disk_folder if self.disks else partial(locality.root_of, self._engine))
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
-        images = [layout.image(role, tag) for tag in tags for role in PROGRAMS]
+        images = [image for tag in tags for image in layout.images(tag).values()]
         await ensure_images(self._engine, [*images, *{host.image for host in self.hosts.values()}], self.image_advice)
         stores = [host.image for host in self.hosts.values() if host.role == "tikv"]
         later = [layout.image("tikv", tag) for tag in tags[1:]]
@@ -221,7 +229,7 @@ class DockerCluster(ClusterWithAbilities):
         self.setup.version = await version_of_tikv(partial(run_once, self._engine, layout.name), layout.options)
         await self._create_hosts("pd")
         await self.servers.start_all("pd")  # PD elects its leader meanwhile
-        await self._create_hosts("tikv")
+        await asyncio.gather(self._create_hosts("tikv"), self._create_hosts("tidb"))
 
     async def _create_hosts(self, role: str) -> None:
         await asyncio.gather(*(self._create_host(host) for host in self.hosts.values() if host.role == role))

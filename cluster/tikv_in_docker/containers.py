@@ -41,6 +41,7 @@ from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.cluster.tikv.status.configuration import read_configuration
 from quorumquake.cluster.tikv_in_docker.coverage import StoreCounters
 from quorumquake.harness.config.library_facts import Library
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import until
@@ -130,7 +131,7 @@ class ContainerCluster(TikvCluster):
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
         spec = msgspec.structs.replace(spec, stop_s=self._stop_s)
-        if self.layout.options.disks:
+        if self.layout.options.disks and ROLES[node.role].has_data:
             spec = msgspec.structs.replace(spec, disk=self._disk_folder() / node.name, data=DATA)
         if node.role == "tikv":
             spec = msgspec.structs.replace(spec, image_to_run=self.memory.image_to_run)

@@ -20,5 +20,5 @@ def layout_of(found: FoundCluster) -> ClusterLayout | None:
 def is_orphaned(found: FoundCluster) -> bool:
     """Whether the creator of a cluster has ended, and it was created for one run or never completed."""
     layout = layout_of(found)
-    completed = layout is not None and found.started >= layout.options.pd + layout.options.kv
+    completed = layout is not None and found.started >= sum(layout.options.counts.values())
     return not found.creator_runs and not (found.stays and completed)

@@ -10,6 +10,7 @@ from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.tikv.data_archive import ArchiveWriter
 from quorumquake.cluster.tikv.setup.layout import DATA
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.kept_data import KeptData, KeptNode
 from quorumquake.harness.system.aio import all_of
@@ -30,7 +31,7 @@ async def save_data(hosts: Collection[DockerHost], options: DockerOptions, folde
     await all_of(host.order("kill") for host in existing)
     writer = ArchiveWriter(folder)
     try:
-        nodes = [await _save_node(host, writer) for host in existing]
+        nodes = [await _save_node(host, writer) for host in existing if ROLES[host.role].has_data]
     finally:
         writer.is_cancelled = True
     return KeptData(size=writer.size, subnet=options.subnet, nodes=tuple(nodes))

@@ -423,7 +423,7 @@ def report(**options: Any) -> ExitCode:
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
     {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
     CLIENT | {"client": RUN["client"].with_default("that of the run")},
-    {name: SERVERS[name].with_default("that of the run") for name in ("pd-image", "kv-image")},
+    {name: SERVERS[name].with_default("that of the run") for name in ("pd-image", "kv-image", "tidb-image")},
     HOSTS,
     KUBERNETES,
     _CREDENTIALS_OF_RUN,

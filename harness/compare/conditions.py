@@ -11,12 +11,13 @@ from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.record import convert_or
 from quorumquake.harness.core.text import abridged, count, duration, listed, printable
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.own_code import IMAGES
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.step_checks import order_words
 
 # Options that may differ: they name the release, do not change what a run does, or are noted by their effect.
 FREE: Final = frozenset(
-    {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
+    {"cluster", "version", "tidb-version", *IMAGES, "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
     | {"debug-info", *KEPT_DATA, *LABELS}
 )
 TESTS: Final = frozenset({"nemesis", "workload-opt"})  # runs that differ in these options are different tests

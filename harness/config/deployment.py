@@ -26,6 +26,7 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
         version: the tag of TiKV's image; empty if the file names none.
         tikv: the settings of all stores.
         pd: the settings of all members.
+        tidb: the settings of all TiDB servers.
         open_labels: the names of labels that the stores get besides PD's location labels. None if the file gives the
             stores their labels itself, as a TiUP topology does.
         notes: a sentence for each way in which this differs from the file.
@@ -39,6 +40,7 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     version: str = ""
     tikv: dict[str, Any] = {}
     pd: dict[str, Any] = {}
+    tidb: dict[str, Any] = {}
     open_labels: list[str] | None = None
     notes: list[str] = []
     auto_sync: dict[str, Any] | None = None

@@ -5,20 +5,24 @@ from functools import partial
 from typing import Final
 
 from quorumquake.harness.config.deployment import TOPOLOGY, Deployment, Labels, Sites
-from quorumquake.harness.config.image_names import image_name, image_tag
+from quorumquake.harness.config.image_names import LOCAL_TAG, image_name, image_tag
 from quorumquake.harness.config.option_table import NEW, cluster_option, docker_option
 from quorumquake.harness.config.option_types import FILE, FLAG, SETTINGS, SUBNET, choice, whole_number
 from quorumquake.harness.config.placement import PRIORITIES, RULES, PlacementRules, Priorities
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 
 MOST_MEMBERS: Final = 9  # of PD
 MOST_REPLICAS: Final = 9
+OF_TIDB: Final = ("tidb", "tidb-image", "tidb-version")  # the options that mean nothing without a TiDB
+_RELEASE: Final = "v8.5.8"
 # The simulation takes this option too, so both ``DockerOptions`` and ``RunOptions`` have it.
 set_option: Final = partial(
     cluster_option,
     (),
     SETTINGS,
-    "Change one setting of the servers, as tikv.KEY=VALUE or pd.KEY=VALUE; may be repeated.",
+    "Change one setting, as tikv.KEY=VALUE, pd.KEY=VALUE or tidb.KEY=VALUE, or a variable of TiDB, as "
+    "global.NAME=VALUE; may be repeated.",
     needs=NEW,
     off=(),
 )
@@ -36,6 +40,9 @@ class DockerOptions:
     )
     pd: int = docker_option(3, whole_number(1, MOST_MEMBERS), "PD members of a cluster in Docker.")
     kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
+    tidb: int = docker_option(
+        0, whole_number(0, 9), "TiDB servers on top of the stores; the workload goes through them as SQL.", off=0
+    )
     replicas: int | None = docker_option(
         None, whole_number(1, MOST_REPLICAS), "Replicas of each region. [default: as in --pd-config, else 3]", off=None
     )
@@ -47,8 +54,14 @@ class DockerOptions:
     )
     pd_image: str = docker_option("pingcap/pd", image_name("pd-image"), "Image of PD, without a tag.")
     kv_image: str = docker_option("pingcap/tikv", image_name("kv-image"), "Image of TiKV, without a tag.")
+    tidb_image: str = docker_option(
+        "pingcap/tidb", image_name("tidb-image"), "Image of TiDB, without a tag.", off="pingcap/tidb"
+    )
     version: str = docker_option(
-        "v8.5.8", image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
+        _RELEASE, image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
+    )
+    tidb_version: str | None = docker_option(
+        None, image_tag("tidb-version"), "Tag of the image of TiDB. [default: as --version]", off=None
     )
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
@@ -85,13 +98,28 @@ class DockerOptions:
         off=None,
     )
 
+    @property
+    def counts(self) -> dict[str, int]:
+        """The number of servers of each role that the cluster has."""
+        return {name: count for name, role in ROLES.items() if (count := getattr(self, role.prefix))}
+
+    def tag_of(self, role: str) -> str:
+        """Return the tag of a role's image. That of a binary of PD or TiKV says nothing about TiDB."""
+        if role != "tidb":
+            return self.version
+        return self.tidb_version or (_RELEASE if self.version.startswith(LOCAL_TAG) else self.version)
+
+    def config_of(self, role: str) -> str:
+        """Return the user's configuration file for a role; empty if there is none."""
+        return getattr(self, f"{ROLES[role].prefix}_config", "")
+
     def files_of(self, role: str) -> str:
-        """Return the names of the user's files with settings for ``pd`` or ``tikv``; empty if ours count."""
-        files = (self.topology and self.topology.file, self.pd_config if role == "pd" else self.kv_config)
+        """Return the names of the user's files with settings for a role; empty if ours count."""
+        files = (self.topology and self.topology.file, self.config_of(role))
         return " and ".join(filter(None, files))
 
     def sources_of(self, role: str) -> str:
-        """Return the user's files for ``pd`` or ``tikv``, and ``--set`` if it has a key of theirs; else nothing."""
+        """Return the user's files for a role, and ``--set`` if it has a key of theirs; else nothing."""
         is_set = any(setting.startswith(f"{role}.") for setting in self.set)
         return " and ".join(filter(None, (self.files_of(role), "--set" if is_set else "")))
 

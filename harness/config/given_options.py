@@ -192,7 +192,7 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     )
     if options.replicas and options.replicas > options.kv:
         raise UsageError(f"--replicas {options.replicas} needs as many stores: add --kv {options.replicas}")
-    nodes = options.pd + options.kv
+    nodes = sum(options.counts.values())
     if ipaddress.IPv4Network(options.subnet).num_addresses < nodes + RESERVED_ADDRESSES:
         raise UsageError(f"subnet {options.subnet} is too small for {nodes} nodes")
     return options

@@ -291,7 +291,10 @@ COMMAND: Final = OptionType("COMMAND", "a program with its arguments, quoted as 
 NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
 PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
 SETTINGS: Final = OptionType(
-    "ROLE.KEY=VALUE", "tikv.KEY=VALUE or pd.KEY=VALUE, in a file as a list of texts", read_settings_list, is_secret=True
+    "ROLE.KEY=VALUE",
+    "tikv.KEY=VALUE, or the same with pd, tidb or global, in a file as a list of texts",
+    read_settings_list,
+    is_secret=True,
 )
 COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)
 DURATION: Final = OptionType("TIME", "a time such as 60, 90s, 2m or 1h (above 0, and at most 30d)", _seconds)

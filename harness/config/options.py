@@ -11,7 +11,7 @@ import msgspec
 from quorumquake.harness.config.capabilities import CAPABILITIES
 from quorumquake.harness.config.capabilities.declaration import OptionGroup
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
-from quorumquake.harness.config.docker_options import DockerOptions, set_option
+from quorumquake.harness.config.docker_options import OF_TIDB, DockerOptions, set_option
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.config.option_table import (
     DOCKER,
@@ -317,6 +317,11 @@ class RunOptions(_AllGroups):
         return (self.docker.version, *self.later_releases) if self.docker else ()
 
     @property
+    def idle_options(self) -> tuple[str, ...]:
+        """The options of servers that the run does not start. Commands and scenarios omit them."""
+        return () if self.docker and self.docker.tidb else OF_TIDB
+
+    @property
     def simulated(self) -> bool:
         """Whether the cluster is simulated."""
         return self.cluster_choice.simulated
@@ -412,7 +417,7 @@ class RunSpec(RunOptions):
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
-        omitted = {"out", "no-keep-data", "debug-info", *LABELS, *self.implied_options}
+        omitted = {"out", "no-keep-data", "debug-info", *LABELS, *self.implied_options, *self.idle_options}
         omitted |= {"commit"} if self.added_commits and self.commit == MIXED else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep

@@ -1,15 +1,22 @@
-"""The values of ``--set``: single settings of TiKV and PD, such as ``tikv.raftstore.raft-heartbeat-ticks=1``."""
+"""The values of ``--set``: single settings of servers, such as ``tikv.raftstore.raft-heartbeat-ticks=1``.
+
+Those that begin with ``global.`` are global variables of TiDB.
+"""
 
 import contextlib
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.core.errors import UsageError
 lazy from quorumquake.harness.config.toml_file import parse_toml
 lazy from quorumquake.harness.core.credentials import is_secret_name, without_secrets
 
-_SETTING: Final = re.compile(r"\s*((?:tikv|pd)(?:\.[\w-]{1,100}){1,8})\s*=\s*(\S.*?)\s*", re.ASCII)
+GLOBAL: Final = "global"
+GC_VARIABLE: Final = "tidb_gc_enable"
+_KEY: Final = rf"(?:{'|'.join(ROLES)})(?:\.[\w-]{{1,100}}){{1,8}}|{GLOBAL}\.[a-z0-9_]{{1,100}}"
+_SETTING: Final = re.compile(rf"\s*({_KEY})\s*=\s*(\S.*?)\s*", re.ASCII)
 
 
 def read_settings_list(given: str | Iterable[str]) -> tuple[str, ...]:
@@ -36,7 +43,7 @@ def read_settings_list(given: str | Iterable[str]) -> tuple[str, ...]:
 
 
 def settings_of_role(settings: Iterable[str], role: str) -> dict[str, Any]:
-    """Return the values for ``tikv`` or ``pd`` by their keys, which have dots and lack the role."""
+    """Return the values for a role, or for ``GLOBAL``, by their keys, which have dots and lack the role."""
     pairs = (text.removeprefix(f"{role}.").split("=", 1) for text in settings if text.startswith(f"{role}."))
     return {key: _value_of(value) for key, value in pairs}
 

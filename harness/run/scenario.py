@@ -60,7 +60,7 @@ _NOT_IN_FILE: Final = (
 )
 _OPTIONS: Final = frozendict({name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE})
 # A run without these would not test what is asked.
-_REQUIRED: Final = ("backups", "record-messages", "upgrade-to", "two-sites", "placement-rules", "pd-priorities")
+_REQUIRED: Final = ("backups", "record-messages", "upgrade-to", "tidb", "two-sites", "placement-rules", "pd-priorities")
 _OF_FILES: Final = ("topology", "kv-config", "pd-config", "placement-rules", "pd-priorities")
 _MODES: Final = frozendict({
     "locks": choice(*get_args(Locks)),
@@ -159,7 +159,8 @@ def scenario_text(scenario: Scenario) -> str:
     for name, option in _OPTIONS.items():
         if name in LABELS or (name == "time-limit" and spec.ends_with_faults):  # labels are those of one run
             continue
-        if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
+        holder = spec if name in RUN else spec.docker
+        if holder and option.applies(spec.cluster_choice) and name not in spec.idle_options:
             value = public_value(name, getattr(holder, option.field), harmless)
             if isinstance(value, msgspec.Struct):
                 lines += _content_lines(name, value)

@@ -16,11 +16,12 @@ from typing import Any, Final
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.config.option_types import ASGI
 from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
 
 WORKLOAD: Final = "workload"
-IMAGES: Final = ("pd-image", "kv-image")
+IMAGES: Final = tuple(f"{role.prefix}-image" for role in ROLES.values())
 
 _named: Final[ContextVar[tuple[str, ...]]] = ContextVar("named_workloads", default=())
 _of_this_process: Final[set[str]] = set()  # receipts; the state folder may be read-only

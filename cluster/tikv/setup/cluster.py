@@ -13,6 +13,7 @@ from quorumquake.cluster.tikv.setup.placement_rules import describe_placement
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv.setup.store_labels import describe_labels, labels_beside
 from quorumquake.harness.config.deployment import Deployment
+from quorumquake.harness.config.roles import role_of_node
 from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import UsageError
@@ -39,7 +40,7 @@ class ClusterSetup(StoreSetup):
         topology, own = self._options.topology, self._own_settings().get(node)
         if not topology or not own:
             return self
-        role = "pd" if node.startswith("pd") else "tikv"
+        role = role_of_node(node)
         whole = msgspec.structs.replace(topology, **{role: laid_over(getattr(topology, role), own)})
         options = dataclasses.replace(self._options, topology=whole)
         setup = StoreSetup(options, self._needs, self._find_limits)

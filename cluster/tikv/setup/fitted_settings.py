@@ -35,12 +35,13 @@ Fit = Callable[[str, Any, Table], Any]
 
 
 class Rule(NamedTuple):
-    """What happens to some keys of TiKV and of PD, and the reason as a clause for the user."""
+    """What happens to some keys of each role, and the reason as a clause for the user."""
 
     why: str
     fit: Fit
     tikv: Sequence[str] = ()
     pd: Sequence[str] = ()
+    tidb: Sequence[str] = ()
 
 
 class Change(NamedTuple):
@@ -180,13 +181,13 @@ class Fitted(NamedTuple):
 
 
 def fit_settings(role: str, given: dict[str, Any]) -> Fitted:
-    """Apply ``RULES`` to a copy of the settings of a ``pd`` or ``tikv`` server."""
+    """Apply ``RULES`` to a copy of the settings of a server with this role."""
     settings = copy.deepcopy(given)
     changes: list[Change] = []
     ruled: set[tuple[int, str]] = set()  # the table and the name of each key that has a rule
     for rule in RULES:
-        for key in rule.pd if role == "pd" else rule.tikv:
-            for table, name in list(_places(settings, key, ignores_case=role == "pd")):
+        for key in getattr(rule, role):
+            for table, name in list(_places(settings, key, ignores_case=role != "tikv")):
                 ruled.add((id(table), name))
                 old = table[name]
                 new = rule.fit(key, old, settings)
@@ -221,7 +222,7 @@ def _has_address(value: Any) -> bool:
 
 
 def _places(table: dict[str, Any], key: str, *, ignores_case: bool) -> Iterator[tuple[dict[str, Any], str]]:
-    """Yield the table and the name of each spelling of a key. PD's parser of TOML ignores the case of names."""
+    """Yield the table and the name of each spelling of a key. Go's parser of TOML ignores the case of names."""
     first, _, rest = key.partition(".")
     for name, value in table.items():
         if (name.lower() if ignores_case else name) != first:

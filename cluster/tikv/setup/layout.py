@@ -19,21 +19,22 @@ from quorumquake.cluster.tikv.settings.leases import settings_for_tick
 from quorumquake.cluster.tikv.settings.machine_share import without_machine
 from quorumquake.cluster.tikv.settings.values import laid_over, table_of, value_at
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 
-PD_CLIENT_PORT: Final = 2379
+PD_CLIENT_PORT: Final = ROLES["pd"].port
 PD_PEER_PORT: Final = 2380
-KV_PORT: Final = 20160
-KV_STATUS_PORT: Final = 20180
+KV_PORT: Final = ROLES["tikv"].port
+KV_STATUS_PORT: Final = ROLES["tikv"].status_port
 
 FOLDER: Final = "/quorumquake"  # the files of a server
 CONFIG: Final = f"{FOLDER}/config.toml"
 DATA: Final = f"{FOLDER}/data"
-PROGRAMS: Final[Mapping[str, str]] = frozendict({"pd": "/pd-server", "tikv": "/tikv-server"})
+PROGRAMS: Final[Mapping[str, str]] = frozendict({role: f"/{role}-server" for role in ROLES})
 MAX_REPLICAS: Final = "replication.max-replicas"  # a setting of PD
 
 _OPTION_OF_LAYER: Final = frozendict({"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"})
@@ -52,7 +53,7 @@ class NodeSpec(msgspec.Struct, frozen=True):
     @property
     def port(self) -> int:
         """The port for clients."""
-        return PD_CLIENT_PORT if self.role == "pd" else KV_PORT
+        return ROLES[self.role].port
 
     @property
     def host_port(self) -> str:
@@ -84,9 +85,9 @@ class ClusterLayout(msgspec.Struct, frozen=True):
             raise UsageError(
                 f"the name of a cluster consists of at most 31 lower-case letters, digits and dashes, not {name!r}"
             )
-        pds = [NodeSpec(f"pd{i + 1}", "pd", _address(options.subnet, i)) for i in range(options.pd)]
-        stores = [NodeSpec(f"kv{i + 1}", "tikv", _address(options.subnet, options.pd + i)) for i in range(options.kv)]
-        return ClusterLayout(name, options, (*pds, *stores))
+        named = [(f"{ROLES[role].prefix}{i + 1}", role) for role, count in options.counts.items() for i in range(count)]
+        nodes = (NodeSpec(node, role, _address(options.subnet, i)) for i, (node, role) in enumerate(named))
+        return ClusterLayout(name, options, tuple(nodes))
 
     @property
     def pds(self) -> list[NodeSpec]:
@@ -113,18 +114,17 @@ class ClusterLayout(msgspec.Struct, frozen=True):
 
     def image(self, role: str, tag: str = "") -> str:
         """The image of a server, with this tag or the options' tag. The image of ``--against`` has its own tag."""
-        name = self.options.pd_image if role == "pd" else self.options.kv_image
-        return name if ":" in name.rpartition("/")[2] else f"{name}:{tag or self.options.version}"
+        name = getattr(self.options, f"{ROLES[role].prefix}_image")
+        return name if ":" in name.rpartition("/")[2] else f"{name}:{tag or self.options.tag_of(role)}"
 
     def images(self, tag: str = "") -> dict[str, str]:
-        """Return the image names of PD and TiKV under the keys ``pd`` and ``kv``, with ``tag`` if given."""
-        return {"pd": self.image("pd", tag), "kv": self.image("tikv", tag)}
+        """Return the image of each role under its prefix, such as ``kv``, with ``tag`` if given."""
+        return {ROLES[role].prefix: self.image(role, tag) for role in self.options.counts}
 
     def command(self, node: NodeSpec) -> list[str]:
         """The command line of a server."""
-        common = [f"--data-dir={DATA}", f"--config={CONFIG}"]
-        flags = _pd_flags(node, self.pds) if node.role == "pd" else _kv_flags(node, self.pd_addresses)
-        return [PROGRAMS[node.role], *common, *flags]
+        data = [f"--data-dir={DATA}"] if ROLES[node.role].has_data else []
+        return [PROGRAMS[node.role], *data, f"--config={CONFIG}", *_FLAGS[node.role](node, self)]
 
     def joining_command(self, name: str) -> list[str]:
         """The command line of a member of PD that joins the others without data."""
@@ -148,7 +148,7 @@ def config_of(
     if role == "tikv":
         layers = [*store_layers(options).values(), parse_toml("\n".join(on_top), "the added settings")]
     else:
-        layers = [_pd_layer(options)]
+        layers = [_pd_layer(options)] if role == "pd" else []
     if fitted is None and not any(layers) and not options.topology and not options.set:
         return _plain_config(options, role)
     below = plain_settings(options, role) if fitted is None else fitted
@@ -158,13 +158,13 @@ def config_of(
 def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     """Return the settings in a server's configuration file, the user's or else ours, before options override any.
 
-    The user's file overrides a topology's settings. The result includes ``--set`` for PD; ``store_layers`` adds it for
+    The user's file overrides a topology's settings. The result includes ``--set``, but ``store_layers`` adds that for
     a store. Raises like ``config_of``.
     """
-    name = options.pd_config if role == "pd" else options.kv_config
+    name = options.config_of(role)
     below = getattr(options.topology, role) if options.topology else {}
     settings = laid_over(below, {} if options.topology and not name else parse_toml(_plain_config(options, role), name))
-    return laid_over(settings, table_of(settings_of_role(options.set, role))) if role == "pd" else settings
+    return laid_over(settings, table_of(settings_of_role(options.set, role))) if role != "tikv" else settings
 
 
 def replicas_of(options: DockerOptions) -> int:
@@ -224,7 +224,7 @@ def _own_config(name: str) -> bytes:
 
 
 def _plain_config(options: DockerOptions, role: str) -> bytes:
-    if own := options.pd_config if role == "pd" else options.kv_config:
+    if own := options.config_of(role):
         with EnvironmentFailure.wrapping(OSError, f"cannot read {own}"), Path(own).open("rb") as file:
             return read_limited(file, Path(own), TOML_SIZE)
     content = _own_config(role)
@@ -238,8 +238,8 @@ def _address(subnet: str, number: int) -> str:
     return str(ipaddress.IPv4Network(subnet)[_FIRST_HOST + number])
 
 
-def _pd_flags(node: NodeSpec, members: list[NodeSpec]) -> list[str]:
-    initial = ",".join(f"{member.name}=http://{member.address}:{PD_PEER_PORT}" for member in members)
+def _pd_flags(node: NodeSpec, layout: ClusterLayout) -> list[str]:
+    initial = ",".join(f"{member.name}=http://{member.address}:{PD_PEER_PORT}" for member in layout.pds)
     return [
         f"--name={node.name}",
         f"--client-urls=http://0.0.0.0:{PD_CLIENT_PORT}",
@@ -250,11 +250,28 @@ def _pd_flags(node: NodeSpec, members: list[NodeSpec]) -> list[str]:
     ]
 
 
-def _kv_flags(node: NodeSpec, pd_addresses: tuple[str, ...]) -> list[str]:
+def _kv_flags(node: NodeSpec, layout: ClusterLayout) -> list[str]:
     return [
         f"--addr=0.0.0.0:{KV_PORT}",
         f"--advertise-addr={node.address}:{KV_PORT}",
         f"--status-addr=0.0.0.0:{KV_STATUS_PORT}",
         f"--advertise-status-addr={node.address}:{KV_STATUS_PORT}",
-        f"--pd-endpoints={','.join(pd_addresses)}",
+        f"--pd-endpoints={','.join(layout.pd_addresses)}",
     ]
+
+
+def _tidb_flags(node: NodeSpec, layout: ClusterLayout) -> list[str]:
+    return [
+        "--store=tikv",  # otherwise TiDB silently uses a store of its own
+        f"--path={','.join(layout.pd_addresses)}",
+        "--host=0.0.0.0",
+        f"--advertise-address={node.address}",
+        f"-P={node.port}",
+        f"--status={ROLES[node.role].status_port}",
+        "--socket=",
+        f"--temp-dir={FOLDER}/temp",
+        f"--log-slow-query={FOLDER}/slow.log",
+    ]
+
+
+_FLAGS: Final = frozendict({"pd": _pd_flags, "tikv": _kv_flags, "tidb": _tidb_flags})

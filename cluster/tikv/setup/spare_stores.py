@@ -33,7 +33,7 @@ def why_no_placement(layout: ClusterLayout, zones: Zones | None, *, exists: bool
         return "placement would replace the placement rules of the cluster"
     if zones and len(zones.names) != ZONES:
         return f"placement needs {ZONES} zones"
-    if len(layout.nodes) - len(layout.pds) <= ZONES:
+    if sum(node.role == "tikv" for node in layout.nodes) <= ZONES:
         create = "use `quorumquake cluster up` with" if exists else "add"
         return f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
     has_own = layout.options.labels and layout.options.labels.keys and not zones

@@ -106,8 +106,9 @@ class StoreSetup:
     @functools.cached_property
     def _fitted(self) -> dict[str, Fitted]:
         """The user's settings by role, with paths, addresses and logs that fit a cluster in Docker."""
-        of_pd = plain_settings(self._options, "pd") if self._options.sources_of("pd") else {}
-        return {"tikv": fit_settings("tikv", self._given), "pd": fit_settings("pd", of_pd)}
+        options = self._options
+        given = {role: plain_settings(options, role) if options.sources_of(role) else {} for role in options.counts}
+        return {role: fit_settings(role, settings) for role, settings in (given | {"tikv": self._given}).items()}
 
     def config(self, role: str, labels: Table | None = None) -> bytes:
         """Return the configuration file of a server. A store also gets the ``labels``."""

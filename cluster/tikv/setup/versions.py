@@ -103,13 +103,14 @@ def refuse_downgrade(
     return f"the versions do not say whether {pairs}; TiKV does not support downgrades"
 
 
-async def read_versions(run: RunOnce, layout: ClusterLayout, tag: str) -> dict[str, ProgramVersion]:
-    """Run ``-V`` in the images of PD and TiKV with this tag; return the version by role.
+async def read_versions(run: RunOnce, layout: ClusterLayout, tag: str = "") -> dict[str, ProgramVersion]:
+    """Run ``-V`` in the images with this tag, or else in those of the start; return the version by role.
 
     Raises:
         EnvironmentFailure: one does not start.
     """
-    return {role: ProgramVersion.parse(await run(layout.image(role, tag), [PROGRAMS[role], "-V"])) for role in PROGRAMS}
+    roles = layout.options.counts
+    return {role: ProgramVersion.parse(await run(layout.image(role, tag), [PROGRAMS[role], "-V"])) for role in roles}
 
 
 async def version_of_tikv(run: RunOnce, options: DockerOptions) -> str:

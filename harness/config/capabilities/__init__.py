@@ -26,6 +26,7 @@ _NAMES: Final = (
     "stalls",
     "storm",
     "table",
+    "tidb",
     "upgrade",
     "watch",
     "core",

@@ -1,0 +1,1 @@
+"""Runs on a cluster that has TiDB servers."""
