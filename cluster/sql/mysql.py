@@ -16,11 +16,10 @@ from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password
 from quorumquake.harness.core.errors import UsageError
 
 _OFFERS_TLS: Final = 1 << 11  # among the capabilities of a MySQL server
+_MOST_PREPARED: Final = 100  # statements of a connection
 
-_without_tls: set[str] = set()  # URLs; asyncmy tries TLS even there, and MySQL blocks a host after many such errors
 
-
-async def connect(url: str, proxy: Address | None) -> SqlConnection:
+async def connect(url: str, proxy: Address | None) -> MysqlConnection:
     """Connect, or raise an SqlError."""
     parts = DatabaseUrl.parse(url)
     driver = load_driver(MYSQL)
@@ -29,7 +28,7 @@ async def connect(url: str, proxy: Address | None) -> SqlConnection:
     if not parts.database:
         raise UsageError(f"{url} names no database; write mysql://USER@HOST/DATABASE")
     mode = given["ssl-mode"]
-    tls = None if url in _without_tls else _tls_context(mode, given.get("ssl-ca"), name)
+    tls = _tls_context(mode, given.get("ssl-ca"), name)
     host, port = proxy or (name, port)
     file = _read_option_file()
     logging.getLogger("asyncmy").setLevel(logging.ERROR)  # it logs each warning of the server
@@ -44,16 +43,25 @@ async def connect(url: str, proxy: Address | None) -> SqlConnection:
         autocommit=True,
         ssl=tls,
     )
-    try:
-        await _by_asyncmy(raw.connect())
-    except SqlError:
-        if tls is None or getattr(raw, "server_capabilities", _OFFERS_TLS) & _OFFERS_TLS:
-            raise
-        if mode != "preferred":
-            raise SqlError(f"the server offers no TLS, and the URL has ssl-mode={mode}") from None
-        _without_tls.add(url)
-        return await connect(url, proxy)
-    return _Mysql(raw, name)
+    if tls is not None:
+        _ask_only_for_offered_tls(raw, mode)
+    await _by_asyncmy(raw.connect())
+    return MysqlConnection(raw, name)
+
+
+def _ask_only_for_offered_tls(raw: Any, mode: str) -> None:
+    """Let a connection read the server's greeting first. asyncmy ignores it, and TiDB then logs a panic."""
+    read_greeting = raw._get_server_information  # noqa: SLF001
+
+    async def read_and_choose() -> None:
+        await read_greeting()
+        if not raw.server_capabilities & _OFFERS_TLS:
+            if mode != "preferred":
+                raise SqlError(f"the server offers no TLS, and the URL has ssl-mode={mode}")
+            raw._ssl_context = None  # noqa: SLF001
+            raw._client_flag &= ~_OFFERS_TLS  # noqa: SLF001
+
+    raw._get_server_information = read_and_choose  # noqa: SLF001
 
 
 def _read_option_file() -> dict[str, str]:
@@ -109,22 +117,55 @@ async def _by_asyncmy[T](call: Awaitable[T]) -> T:
         raise SqlError(words_of(cause) if isinstance(cause, OSError) else text, code if is_answer else None) from None
 
 
-class _Mysql(SqlConnection):
+class MysqlConnection(SqlConnection):
+    """A connection by the protocol of MySQL.
+
+    Attributes:
+        prepares: whether ``fetch`` sends a statement with arguments as a prepared statement of the server, not as text.
+        affected_rows: how many rows the last successful statement has changed.
+        insert_id: the first ID that it has generated; 0 if there is none.
+    """
+
+    prepares = False
+    affected_rows = insert_id = 0
+
+    def __init__(self, raw: Any, host: str) -> None:
+        super().__init__(raw, host)
+        self._prepared: dict[str, Any] = {}
+
     async def fetch(self, statement: str, *arguments: Any) -> Rows:
+        """Run a statement and return its rows."""
+        if self.prepares and arguments:
+            result = await _by_asyncmy(self._run_prepared(statement, arguments))
+            self.affected_rows, self.insert_id = result.affected_rows, result.insert_id or 0
+            return result.rows or ()
         cursor = self._raw.cursor()
         await _by_asyncmy(cursor.execute(statement, arguments or None))
+        self.affected_rows, self.insert_id = cursor.rowcount, cursor.lastrowid or 0
         return await cursor.fetchall()
 
+    async def _run_prepared(self, statement: str, arguments: tuple[Any, ...]) -> Any:
+        """Prepare a statement once, and run it. The cache of asyncmy would fall back to text without a word."""
+        if statement not in self._prepared:
+            if len(self._prepared) >= _MOST_PREPARED:
+                await self._prepared.pop(next(iter(self._prepared))).close()
+            self._prepared[statement] = await self._raw.prepare(statement % (("?",) * len(arguments)))
+        return await self._prepared[statement].execute(arguments)
+
     async def execute(self, statement: str) -> str:
+        """Run a statement without arguments; return an empty text."""
         await self.fetch(statement)
         return ""
 
     @property
     def in_transaction(self) -> bool:
+        """Whether the last answer of the server said that a transaction is open."""
         return bool(self._raw.server_status & 1)
 
     def abort(self) -> None:
+        """Close the socket at once."""
         self._raw.close()
 
     async def close(self) -> None:
+        """Log out."""
         await _by_asyncmy(self._raw.ensure_closed())

@@ -1,5 +1,6 @@
 """URLs, passwords, TLS, privileges and the table."""
 
+import asyncio
 import json
 import re
 import sys
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.sql.cluster import identify
+from quorumquake.cluster.sql.store import connect
 from quorumquake.harness.config.database_url import password_of, take_password
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from tests.cluster.sim.clients import read_now
@@ -124,6 +126,30 @@ def test_required_tls_never_falls_back(mariadb):
         identify(f"{mariadb.url}?ssl-mode=required")
 
 
+def test_a_server_without_tls_sees_no_broken_handshake(mariadb):
+    aborted = "SHOW GLOBAL STATUS LIKE 'Aborted_connects'"
+    before = query(mariadb.url, aborted)
+    identify(mariadb.new_database())
+    assert query(mariadb.url, aborted) == before
+
+
+@pytest.mark.parametrize("prepares", [False, True])
+def test_the_server_prepares_a_statement_once_and_only_on_request(mariadb, prepares):
+    async def main(url):
+        connection = await connect(url)
+        connection.prepares = prepares
+        await connection.execute("CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY, v blob)")
+        for first in (1, 3):
+            await connection.fetch("INSERT INTO t (v) VALUES (%s), (%s)", b"\0'\xff%s", None)
+            assert (connection.affected_rows, connection.insert_id) == (2, first)
+        rows = await connection.fetch("SELECT v FROM t WHERE id %% 4 = %s", 3)
+        [[_, prepared]] = await connection.fetch("SHOW SESSION STATUS LIKE 'Com_stmt_prepare'")
+        await connection.close()
+        return list(rows), int(prepared)
+
+    assert asyncio.run(main(mariadb.new_database())) == ([(b"\0'\xff%s",)], 2 * prepares)
+
+
 def test_a_unix_socket_works(postgresql, mariadb):
     assert identify(f"postgresql://root@/test1?host={postgresql.folder}&port={postgresql.port}")[1] == "read-committed"
     assert identify(f"mysql://root@/test1?socket={mariadb.folder}/socket")[1] == "repeatable-read"
@@ -159,11 +185,14 @@ def test_missing_privileges_are_named_before_the_run(sql_server, command_line):
         assert reads_through_the_proxy(as_root)  # creates the table
 
 
-@pytest.mark.parametrize(("scheme", "driver"), [("postgresql", "asyncpg"), ("mysql", "asyncmy")])
-def test_a_missing_server_or_driver_gets_one_sentence(scheme, driver, command_line, monkeypatch):
+@pytest.mark.parametrize("scheme", ["mysql", "postgresql"])
+def test_a_missing_server_gets_one_sentence(scheme, command_line):
     url = f"{scheme}://me@127.0.0.1:{free_port()}/db"
     assert command_line("isolation", url) == (4, "", f"quorumquake: cannot connect to {url}: Connection refused\n")
-    monkeypatch.setitem(sys.modules, driver, None)
-    code, _, err = command_line("isolation", url)
+
+
+def test_a_missing_driver_gets_one_sentence(command_line, monkeypatch):
+    monkeypatch.setitem(sys.modules, "asyncpg", None)
+    code, _, err = command_line("isolation", f"postgresql://me@127.0.0.1:{free_port()}/db")
     assert code == 4
     assert " 'asyncpg>=" in err
