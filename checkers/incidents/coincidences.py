@@ -74,8 +74,8 @@ def fault_sentence(fault: InjectedFault) -> str:
     if not (relayed := printable(relay_words(fault))):
         return sentence
     if "{nodes}" in template:  # the fault also struck a store
-        return f"{sentence.replace(WHILE_HELD, '')} Within that time, the relay {relayed}."
-    return f"{upper_first(span)}, the relay {relayed}."
+        return f"{sentence.replace(WHILE_HELD, '')} Within that time, the Raft proxy {relayed}."
+    return f"{upper_first(span)}, the Raft proxy {relayed}."
 
 
 def _template_of(fault: InjectedFault) -> str:

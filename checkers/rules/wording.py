@@ -9,7 +9,7 @@ from quorumquake.harness.history.traced_request import TracedRequest
 
 _KEYSPACE_BYTES: Final = 4  # "x" and the number of the keyspace
 _KINDS: Final = frozendict({"P": "put", "D": "delete", "L": "lock", "S": "pessimistic", "H": "shared"})
-_FATES: Final = frozendict({LOST: " (the relay lost it)", HELD: " (the relay held it)"})
+_FATES: Final = frozendict({LOST: " (the Raft proxy lost it)", HELD: " (the Raft proxy held it)"})
 
 
 def client_key(stored: bytes) -> bytes:

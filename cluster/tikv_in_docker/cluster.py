@@ -216,7 +216,7 @@ class DockerCluster(ClusterWithAbilities):
         later = [layout.image("tikv", tag) for tag in tags[1:]]
         self.facts |= await self.memory.prepare(len(self.hosts), stores, later, on_step)
         if self.needs_relay:
-            on_step("starting the relay of Raft messages")
+            on_step("starting the Raft proxy")
             await self.relay.start()
         on_step(f"creating the containers of {len(self.hosts)} nodes")
         await self._engine.call(self._create_network)

@@ -224,9 +224,10 @@ class MainCommand(CommandGroup):
         click.Command.format_options(self, ctx, formatter)
 
     def _write_choices(self, context: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the subcommands that most users need, and the names of the others."""
-        self._write_commands(formatter, "Common commands", FIRST_COMMANDS)
-        others = sorted(self.commands.keys() - set(FIRST_COMMANDS))
+        """Write the subcommands of the three uses, and the names of the others."""
+        for use, names in FIRST_COMMANDS.items():
+            self._write_commands(formatter, use, names)
+        others = sorted(set(self.commands).difference(*FIRST_COMMANDS.values()))
         formatter.write_paragraph()
         _write_paragraph(formatter, f"Other commands: {', '.join(others)}.", later_indent="  ")
         formatter.write_paragraph()

@@ -357,12 +357,12 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 )
 @_suite_options
 def guarantees(typed: dict[str, Any], **given: Any) -> ExitCode:
-    """Test the promises of a payment system.
+    """Test the guarantees of a payment system.
 
-    Each promise is a workload that runs under faults, by default on the simulated cluster. The result is a table that
-    says which promises hold.
+    Each guarantee is a workload that runs under faults, by default on the simulated cluster. The result is a table
+    that says which guarantees hold.
 
-    A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
+    A cluster at a URL has no faults by default. A guarantee that speaks of a fault is then not tested.
     """
     return guarantees_command.guarantees(typed, **given)
 

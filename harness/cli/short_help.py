@@ -23,7 +23,12 @@ class ShortHelp(NamedTuple):
     caption: str = "Examples"
 
 
-FIRST_COMMANDS: Final = ("doctor", "run", "explore", "bug-report", "gate")  # `quorumquake -h` only names the others
+# The commands of the three uses. `quorumquake -h` only names the others.
+FIRST_COMMANDS: Final = frozendict({
+    "Test a release": ("qualify", "run", "gate"),
+    "Measure what a failure costs": ("drill", "lab"),
+    "Search for bugs": ("explore", "fuzz"),
+})
 
 # Shorter texts for options that mean the same in every command.
 BRIEFLY: Final = frozendict({
@@ -41,10 +46,11 @@ SHORT_HELP: Final = frozendict({
     "": ShortHelp(
         (
             "run bank --seed 7",
-            "run bank --bug minority-leader --seed 1",
             "run bank --cluster docker --deep --time-limit 3m",
+            "drill --cluster docker",
+            "explore --cluster docker --only-new",
         ),
-        caption="Try the simulated cluster, catch a planted bug, then test a real TiKV",
+        caption="Try the simulation, then use a real TiKV in each of the three ways below",
     ),
     "run": ShortHelp(
         (
@@ -110,7 +116,7 @@ SHORT_HELP: Final = frozendict({
         ("--cluster", "--version", "--only", "--time-limit", "--only-new"),
         {
             "--cluster": "Simulated, in Docker, or running at a URL.",
-            "--only": "Promises to test, such as transfers.",
+            "--only": "Guarantees to test, such as transfers.",
             "--time-limit": "How long each run has load and faults.",
         },
     ),

@@ -125,7 +125,7 @@ class GuaranteeOptions(DetailedOutput):
     """What ``quorumquake guarantees`` tests."""
 
     only: tuple[str, ...] = check_option(
-        "none", NAMES, "Promises to test; see 'Guarantees' in the manual. [default: all]"
+        "none", NAMES, "Guarantees to test; see 'Guarantees' in the manual. [default: all]"
     )
     max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
 

@@ -117,7 +117,8 @@ class RunOptions(_AllGroups):
     rate: float = load_option(
         75,
         RATE,
-        "Operations per second of all clients together. 0 means no limit, and auto as many as the cluster can serve."
+        "Operations per second of all clients together. 0 means no limit; auto chooses clients by the number of"
+        " cores, and lets them work without pauses."
         " [default: 75; auto with --deep in Docker; 0 for payments]",
     )
     payments: float | None = load_option(

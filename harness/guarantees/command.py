@@ -63,7 +63,7 @@ class Promises(Part):
             raise unknown_name("application mistake", bug, mistakes())
         named = _named(self._chosen, typed)
         if "nemesis" in typed and not typed.get("hosts") and not cluster_in(typed).in_kubernetes:
-            raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
+            raise UsageError("--nemesis needs --hosts here: on other clusters, each guarantee has its own faults")
         self.common = {"seed": secrets.randbits(32)} | {name: typed[name] for name in typed if name not in OWN}
         self.folder = Path()
         self._rows: list[GuaranteeRow] = []
@@ -91,7 +91,7 @@ class Promises(Part):
         """Say what will be tested, with which configuration, and why a promise has no run."""
         specs = [spec for _, spec in self._runs()]
         where = tested_cluster(specs[0].cluster) + used_client(specs[0]) if specs else ""
-        say(f"testing {count(len(self._rows), 'promise')}{where}, seed {self.common['seed']}")
+        say(f"testing {count(len(self._rows), 'guarantee')}{where}, seed {self.common['seed']}")
         announce_notes([make_cluster(spec) for spec in specs if spec.docker], specs)
         for row in self._rows:
             if row.name not in self._specs:
@@ -165,7 +165,7 @@ def _named(chosen: Mapping[str, Guarantee], typed: Mapping[str, Any]) -> set[str
     for option, own in users.items():
         found = {guarantee.name for guarantee in chosen.values() if any(name in own for name, _ in guarantee.workloads)}
         if not found:
-            raise UsageError(f"--{option} has no effect on the chosen promises: omit it, or name more in --only")
+            raise UsageError(f"--{option} has no effect on the chosen guarantees: omit it, or name more in --only")
         named |= found
     return named
 
@@ -184,7 +184,7 @@ def _choose(typed: Mapping[str, Any]) -> dict[str, Guarantee]:
         guarantee for guarantee in DEEP_GUARANTEES if names or any(name in workloads for name, _ in guarantee.workloads)
     ]
     known = {guarantee.name: guarantee for guarantee in (*GUARANTEES, *added)}
-    require_names("promise", names, known)
+    require_names("guarantee", names, known)
     return {name: known[name] for name in names} or known
 
 

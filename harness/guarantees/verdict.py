@@ -32,8 +32,8 @@ def judge_promise(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[Ru
         missing = either([_wording(kind)[0] for kind in guarantee.faults])
         row.verdict = NOT_TESTED
         row.reason = (
-            f"No {missing} was verified, and the promise needs one: "
-            "use --cluster docker or --hosts, or choose the other promises with --only."
+            f"No {missing} was verified, and the guarantee needs one: "
+            "use --cluster docker or --hosts, or choose the other guarantees with --only."
         )
 
 

@@ -10,7 +10,7 @@ class Setup(Enum):
     """What a run sets up for some nemeses and checks."""
 
     PROXY = "a proxy between the clients and the servers"
-    RELAY = "the relay between the stores, and settings that suit faults of its messages"
+    RELAY = "the Raft proxy between the stores, and settings that suit faults of its messages"
     FAILPOINTS = "stores that were built with failpoints"
     JOINING_STORE = "memory for one more store"
     DRIFT = "a lease that is short enough for drifting clocks"

@@ -14,8 +14,8 @@ MOST_GAPS: Final = 10  # that get a sentence of their own
 _LOSSES: Final = frozendict({  # by the words of the relay
     "size": DROP_REASONS["size"],
     "disk": "the disk was nearly full, or a write failed",
-    "queue": "they came faster than the relay could write them",
-    "unreadable": "the relay could not read them",
+    "queue": "they came faster than the Raft proxy could write them",
+    "unreadable": "the Raft proxy could not read them",
 })
 _DAMAGED: Final = "its file is damaged or cannot be read"
 _REMOVED: Final = "that part was removed, as long runs do with older epochs"

@@ -27,7 +27,7 @@ _OWN_CLUSTER: Final = (
     "options for access to the reporter's cluster."
 )
 _RELAY: Final = (
-    "In this run, a relay between the stores loses or holds single Raft messages. It lets later messages on the same "
+    "In this run, a proxy between the stores loses or holds single Raft messages. It lets later messages on the same "
     "link overtake a held one, which a single TCP connection does not allow."
 )
 

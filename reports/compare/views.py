@@ -140,10 +140,10 @@ def _state(state: str) -> Words:
 def _changed_bugs(comparison: Comparison) -> dict[str, list[KnownBug]]:
     """Return the known bugs that the upgrade from A to B fixes or introduces, by the verb for each group."""
     return {
-        "mends": [bug for bug in comparison.mended if bug.is_certain],
-        "may mend": [bug for bug in comparison.mended if not bug.is_certain],
-        "brings": [bug for bug in comparison.brought if bug.is_certain],
-        "may bring": [bug for bug in comparison.brought if not bug.is_certain],
+        "fixes": [bug for bug in comparison.mended if bug.is_certain],
+        "may fix": [bug for bug in comparison.mended if not bug.is_certain],
+        "adds": [bug for bug in comparison.brought if bug.is_certain],
+        "may add": [bug for bug in comparison.brought if not bug.is_certain],
     }
 
 

@@ -45,7 +45,7 @@ def changed_blocks(changed: ChangedLines) -> Iterator[Block]:
     yield Fact(_label(changed), first_names([function.name for function in rest]))
     for function in changed.functions:
         if function.has_run and (missed := _missed_lines(function)):
-            yield Fact("in part", f"{_named(function)}, without {missed}", level=Level.SUMMARY)
+            yield Fact("partly ran", f"{_named(function)}, without {missed}", level=Level.SUMMARY)
 
 
 def changed_section(changed: ChangedLines) -> Section:

@@ -91,7 +91,7 @@ def _effort(summary: RoundsSummary) -> Iterator[Fact]:
     """Yield how hard the rounds have tested."""
     if summary.against:
         yield Fact("against", f"{summary.against}, in {count(summary.lockstep_rounds, 'round')} of single requests")
-    yield Fact("aimed", ", ".join(f"{count(rounds, 'round')} at {name}" for name, rounds in summary.aimed.items()))
+    yield Fact("focus", ", ".join(f"{count(rounds, 'round')} at {name}" for name, rounds in summary.aimed.items()))
     if not (total_s := summary.testing_s + summary.overhead_s):
         return
     workloads = [name for name, _ in Counter(round_.workload for round_ in summary.progress).most_common()]

@@ -130,7 +130,7 @@ def _section(result: FuzzResult, finding: FuzzFinding) -> Section:
         Paragraph(finding.recognised.sentence if finding.recognised else ""),
         Table(table_head(result, finding), list(map(Row, step_table(finding))), caption=caption, level=details),
         Fact("signature", Text(finding.signature, is_code=True)),
-        Fact("showed", finding.frequency),
+        Fact("recurred", finding.frequency),
         Command("repeat", result.repeat_command(finding), level=details),
         Command("Go", str(folder / "main.go"), file_link(f"{folder.name}/main.go"), level=details),
         Command("for --known", "known.toml", file_link(f"{folder.name}/known.toml"), level=Level.PAGE),

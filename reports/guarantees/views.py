@@ -63,7 +63,7 @@ class PromiseTable(Conclusion, kw_only=True):
             )
             for row in self.rows
         ]
-        return [Table(["promise", "tried to break it", "verdict"], rows), *map(_section, self.rows)]
+        return [Table(["guarantee", "tried to break it", "verdict"], rows), *map(_section, self.rows)]
 
     def cases(self, name: str) -> Sequence[Case]:
         """Return a test for each promise."""
@@ -114,7 +114,7 @@ def guarantees_document(
         blocks.append(Command("to test a real TiKV", f"{DOCKER} --version TAG"))
     blocks += [block for block in document.blocks if isinstance(block, Section)]
     about = [
-        "promises of a payment system",
+        "guarantees of a payment system",
         *(f"{name} {value}" for name, value in options.items()),
         *(f"{name}: {fact}" for name, fact in facts.items()),
     ]
@@ -124,16 +124,16 @@ def guarantees_document(
 def headline(rows: Sequence[GuaranteeRow]) -> str:
     """Return a headline for the tested guarantees: the first broken one, or else how many hold."""
     if broken := [row for row in rows if row.verdict == "broken"]:
-        more = f" (and {count(len(broken) - 1, 'more promise')})" if broken[1:] else ""
+        more = f" (and {count(len(broken) - 1, 'more guarantee')})" if broken[1:] else ""
         return f"Broken: {broken[0].promise.removesuffix('.')}{more}"
     verdicts = [row.verdict for row in rows if row.verdict != NOT_APPLICABLE]
     if not verdicts:
-        return "No promise is applicable"
+        return "No guarantee is applicable"
     held = [row for row in rows if row.verdict == "holds"]
     if len(held) == len(verdicts):
-        text = "All promises hold" if held[1:] else "The promise holds"
+        text = "All guarantees hold" if held[1:] else "The guarantee holds"
     else:
-        text = f"{len(held)} of {count(len(verdicts), 'promise')} {'holds' if len(held) == 1 else 'hold'}"
+        text = f"{len(held)} of {count(len(verdicts), 'guarantee')} {'holds' if len(held) == 1 else 'hold'}"
     if calm := sum(not row.faults for row in held):
         text += f", {calm} without faults" if calm < len(held) else WITHOUT_FAULTS
     untested = verdicts.count(NOT_TESTED)

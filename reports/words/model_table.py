@@ -122,14 +122,14 @@ def boundary_words(models: Mapping[str, Validity], promises: Sequence[str] = ())
     """Say which models hold, are broken or are unknown: ``{"broken": "eventual, so also linearizable"}``.
 
     Models are only partly ordered: ``sequential`` can hold while ``eventual`` is broken. The words name what follows.
-    With ``promises``, the models that fail without breaking one of them are not ``broken``, but ``beyond``.
+    With ``promises``, the models that fail without breaking one of them are not ``broken``, but ``allowed``.
     """
     beyond = _beyond(models, promises)
     rest: dict[str, Validity] = {model: valid for model, valid in models.items() if model not in beyond}
     words = {state: _words(state, names, rest) for state, names in boundary(rest).items()}
     if weakest := weakest_broken(dict.fromkeys(beyond, False)):
         verbs = "was not promised, and does" if len(weakest) == 1 else "were not promised, and do"
-        words["beyond"] = f"{listed(weakest)} {verbs} not hold"
+        words["allowed"] = f"{listed(weakest)} {verbs} not hold"
     return words
 
 

@@ -223,7 +223,7 @@ def promises() -> str:
         (code([each.name]), each.promise, code(dict.fromkeys(name for name, _ in each.workloads)))
         for each in GUARANTEES
     ]
-    return table(("name", "promise", "workloads"), rows)
+    return table(("name", "guarantee", "workloads"), rows)
 
 
 def states() -> str:

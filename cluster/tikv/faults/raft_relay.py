@@ -160,7 +160,7 @@ class RaftRelay:
     async def _ask(self, do: str, sockets: Sequence[socket.socket] = (), **fields: Any) -> RaftTally:
         """Send an order to the relay, and return its answer. Raise EnvironmentFailure if the relay has failed."""
         if self.process is None:
-            raise EnvironmentFailure("this cluster has no relay of Raft messages")
+            raise EnvironmentFailure("this cluster has no Raft proxy")
         number = next(self._numbers)
         answer = self._answers[number] = asyncio.get_running_loop().create_future()
         try:
@@ -216,7 +216,7 @@ class RaftRelay:
         asyncio.get_running_loop().remove_reader(self._control)
         self._errors.seek(0)
         said = self._errors.readline(200).decode(errors="replace").strip()
-        self.failure = f"quorumquake's relay of Raft messages {what}" + (f": {said}" if said else "")
+        self.failure = f"quorumquake's Raft proxy {what}" + (f": {said}" if said else "")
         for answer in self._answers.values():
             answer.cancel()
 

@@ -15,7 +15,8 @@ class LeakOptions(OptionGroup):
     leaks: str | None = check_option(
         None,
         REPORT_OR_FAIL,
-        "Whether a store that keeps snapshots, requests, files or replicas fails the run. [default: where measured]",
+        "Whether a store that keeps snapshots, requests, files or replicas fails the run."
+        " [default: fail in the runs that look for leaks, such as deep runs]",
         off=None,
     )
 

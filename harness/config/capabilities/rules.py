@@ -22,7 +22,8 @@ class RuleOptions(OptionGroup):
     broken_rules: str | None = check_option(
         None,
         REPORT_OR_FAIL,
-        "Whether a broken rule in the messages between the stores fails the run. [default: unless it is a known bug]",
+        "Whether a broken rule in the messages between the stores fails the run."
+        " [default: fail, but only report a known bug]",
         off=None,
     )
 

@@ -217,7 +217,7 @@ def test_a_named_promise_that_cannot_run_is_no_pass(ended):
 
 @pytest.mark.parametrize("option", [{"max-recovery": 5.0}, {"bug": "application:check-then-deduct"}])
 def test_an_option_for_a_promise_that_was_not_chosen_is_refused(tmp_path, option):
-    with pytest.raises(UsageError, match="no effect on the chosen promises"):
+    with pytest.raises(UsageError, match="no effect on the chosen guarantees"):
         command.guarantees({"out": tmp_path, "only": ["timestamps"], **option})
 
 

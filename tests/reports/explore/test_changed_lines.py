@@ -34,7 +34,7 @@ def test_each_function_that_never_ran_is_named():
     facts, _, table = words(changed).partition("The changed lines")
     assert all(name in facts.partition("never ran")[2] and name in table for name in NAMES[1:])
     assert all(f"{PATH}:{function.line}" in table for function in changed.functions)
-    assert f"in part: {NAMES[0]} (delegate.rs:10), without lines 11-12" in facts
+    assert f"partly ran: {NAMES[0]} (delegate.rs:10), without lines 11-12" in facts
 
 
 @pytest.mark.parametrize("rounds", [[ENTERED, None], [RAN, LineCounts(stores=2, lost=1)], [LineCounts(lost=3)]])

@@ -46,14 +46,14 @@ def test_the_page_shows_the_reasons_in_the_table(rows):
 @pytest.mark.parametrize(
     ("verdicts", "expected"),
     [
-        (["holds", "holds", "not applicable"], "All promises hold"),
+        (["holds", "holds", "not applicable"], "All guarantees hold"),
         (["holds", "unknown", "broken", "holds"], "Broken: Promise 2"),
-        (["broken", "not tested", "broken"], "Broken: Promise 0 (and 1 more promise)"),
-        (["holds", "unknown"], "1 of 2 promises holds"),
-        (["calm"], "The promise holds, without faults"),
-        (["calm", "holds"], "All promises hold, 1 without faults"),
-        (["calm", "calm", "not tested"], "2 of 3 promises hold, without faults; 1 not tested"),
-        (["not applicable"], "No promise is applicable"),
+        (["broken", "not tested", "broken"], "Broken: Promise 0 (and 1 more guarantee)"),
+        (["holds", "unknown"], "1 of 2 guarantees holds"),
+        (["calm"], "The guarantee holds, without faults"),
+        (["calm", "holds"], "All guarantees hold, 1 without faults"),
+        (["calm", "calm", "not tested"], "2 of 3 guarantees hold, without faults; 1 not tested"),
+        (["not applicable"], "No guarantee is applicable"),
     ],
 )
 def test_the_headline_names_a_broken_promise_and_claims_no_more_than_was_tested(verdicts, expected):

@@ -105,7 +105,7 @@ def test_models_that_cannot_be_compared_do_not_read_like_a_contradiction():
 def test_a_model_that_was_not_promised_is_not_called_broken(history):
     results = made.results(valid=True, models=broken_from(SERIALIZABLE), claim=SI, asked=[SI], workload="append")
     text = made.details(results, overview(history))
-    assert "beyond:     serializable was not promised, and does not hold" in text
+    assert "allowed:    serializable was not promised, and does not hold" in text
     assert "broken" not in text
     assert {cell.state for cell in transaction_rows(results.models, [SI])[0][1]} == {"not promised"}
 
@@ -113,7 +113,7 @@ def test_a_model_that_was_not_promised_is_not_called_broken(history):
 def test_a_broken_promise_is_still_called_broken():
     words = boundary_words(broken_from(SERIALIZABLE, SI), [SI])
     assert words["broken"] == f"{SI}, so also strict-serializable"
-    assert words["beyond"].startswith("serializable was not promised")
+    assert words["allowed"].startswith("serializable was not promised")
 
 
 def test_sql_has_its_own_names(history):

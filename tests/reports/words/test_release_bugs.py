@@ -119,8 +119,8 @@ def test_a_gate_has_one_whole_line_for_each_release(tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("old", "new", "words"), [("v8.5.4", "v8.5.8", "mends"), ("v8.5.2", "v8.5.4", "brings")])
-def test_compare_says_what_an_upgrade_mends_and_brings(tmp_path, old, new, words):
+@pytest.mark.parametrize(("old", "new", "words"), [("v8.5.4", "v8.5.8", "fixes"), ("v8.5.2", "v8.5.4", "adds")])
+def test_compare_says_what_an_upgrade_fixes_and_adds(tmp_path, old, new, words):
     page = tmp_path / "compare.html"
     done = call("compare", recorded(tmp_path, old).path, recorded(tmp_path, new).path, "--out", page)
     assert done.code == ExitCode.UNKNOWN  # one seed measures nothing, and the list decides nothing

@@ -73,6 +73,6 @@ def test_a_message_triggers_a_verified_partition_and_the_end_of_the_relay_is_our
     os.kill(relay_of(run.pid), signal.SIGKILL)
     output = " ".join(" ".join(run.communicate()).split())
     assert run.returncode == ExitCode.ENVIRONMENT, output
-    assert "relay of Raft messages has ended" in output
+    assert "Raft proxy has ended" in output
     assert shell.clusters() == []
     assert_recorded_until_the_kill(MessageRecord(shell.newest()))
