@@ -115,7 +115,7 @@ computing: $(READY)
 waiting: $(READY)
 	$(call turn,4,not ($(BUILDING) or $(COMPUTING)))
 
-# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/results.md#where-it-has-run.
+# It reads the variables PD_IMAGE, KV_IMAGE, TIDB_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/results.md#where-it-has-run.
 test-real: $(READY)
 	@$(BIN)/python -m tests.real
 

@@ -19,8 +19,8 @@ _OFFERS_TLS: Final = 1 << 11  # among the capabilities of a MySQL server
 _MOST_PREPARED: Final = 100  # statements of a connection
 
 
-async def connect(url: str, proxy: Address | None) -> MysqlConnection:
-    """Connect, or raise an SqlError."""
+async def connect(url: str, proxy: Address | None, password: str | None = None) -> MysqlConnection:
+    """Connect, or raise an SqlError. A ``password``, even an empty one, replaces those that the user has stored."""
     parts = DatabaseUrl.parse(url)
     driver = load_driver(MYSQL)
     given = parameters_of(url).of_driver
@@ -31,6 +31,8 @@ async def connect(url: str, proxy: Address | None) -> MysqlConnection:
     tls = _tls_context(mode, given.get("ssl-ca"), name)
     host, port = proxy or (name, port)
     file = _read_option_file()
+    if password is None:
+        password = password_of(url) or os.environ.get("MYSQL_PWD") or file.get("password", "")
     logging.getLogger("asyncmy").setLevel(logging.ERROR)  # it logs each warning of the server
 
     raw = driver.Connection(
@@ -38,7 +40,7 @@ async def connect(url: str, proxy: Address | None) -> MysqlConnection:
         port=port,
         unix_socket=given.get("socket"),
         user=parts.user or given.get("user") or file.get("user"),
-        password=(password_of(url) or os.environ.get("MYSQL_PWD") or file.get("password", "")).encode(),
+        password=password.encode(),
         database=parts.database,
         autocommit=True,
         ssl=tls,

@@ -9,9 +9,8 @@ from quorumquake.cluster.api import OnStep
 from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.hosts.servers import Server, Servers
 from quorumquake.cluster.sql import mysql
-from quorumquake.cluster.sql.connection import SqlConnection, SqlError, load_driver
+from quorumquake.cluster.sql.connection import SqlConnection, SqlError
 from quorumquake.cluster.tikv.pd.readiness import READY_S
-from quorumquake.harness.config.database_url import MYSQL
 from quorumquake.harness.config.server_settings import GC_VARIABLE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.system.aio import until
@@ -44,11 +43,6 @@ _RECORDED: Final = (
 )
 _PROBE: Final = "SELECT COUNT(*) FROM mysql.tidb"  # ``SELECT 1`` would pass without the stores
 _ANSWER_S: Final = 30.0
-
-
-def require_driver() -> None:
-    """Raise an EnvironmentFailure unless the client library for MySQL is installed."""
-    load_driver(MYSQL)
 
 
 async def start_tidb(servers: Servers, variables: Mapping[str, Any], on_step: OnStep, *, boot: bool) -> dict[str, Any]:
@@ -134,7 +128,7 @@ async def _session(server: Server) -> AsyncIterator[SqlConnection]:
         proxy = Proxy()
         stack.push_async_callback(proxy.close)
         detour = await proxy.route((server.host.address, server.host.port), server.name)
-        sql = await mysql.connect(f"mysql://root@{server.host_port}/test?ssl-mode=disabled", detour)
+        sql = await mysql.connect(f"mysql://root@{server.host_port}/test?ssl-mode=disabled", detour, password="")
         stack.callback(sql.abort)
         yield sql
         await sql.close()

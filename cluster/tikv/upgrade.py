@@ -92,15 +92,13 @@ class NodeUpgrades:
             PdError: the same.
         """
         node = self._servers[name]
-        parts = _Parts()
+        parts = Parts()
         measured: dict[str, Any] = {"seconds": parts.seconds, "image": self.images[node.host.role]}
-        if node.host.role == "pd":
-            if not (await self._moves.resign(name)).verified:
-                raise EnvironmentFailure(f"{name} still leads PD")
-            parts.end("move leaders")
-            await self._swap(node, parts)
-        else:
+        if node.host.role == "tikv":
             measured |= await self._swap_without_leaders(node, parts)
+        else:
+            await self._hand_over(node, parts)
+            await self._swap(node, parts)
         expected = str(self.versions[node.host.role])
 
         def is_new(found: str) -> bool:
@@ -115,10 +113,16 @@ class NodeUpgrades:
         if unready := await self._catch_up(node):
             measured["unready"] = unready
         parts.end("catch up")
-        if node.host.role != "pd":
+        if node.host.role == "tikv":
             measured["leaders_back"] = await self._moves.await_leaders(name, measured["leaders_before"])
             parts.end("leaders return")
         return Evidence(verified=True, measured=measured)
+
+    async def _hand_over(self, node: Server, parts: Parts) -> None:
+        """Prepare the others for the stop of a server that is no store."""
+        if not (await self._moves.resign(node.name)).verified:
+            raise EnvironmentFailure(f"{node.name} still leads PD")
+        parts.end("move leaders")
 
     async def _catch_up(self, node: Server) -> str:
         """Wait until all servers and replicas are up after a node's upgrade; return what is missing, if anything."""
@@ -127,7 +131,7 @@ class NodeUpgrades:
             return f"{node.name} has not loaded the regions"
         return await until_pd(self.why_not_now, lambda found: not found, WHOLE_S) or ""
 
-    async def _swap_without_leaders(self, node: Server, parts: _Parts) -> dict[str, Any]:
+    async def _swap_without_leaders(self, node: Server, parts: Parts) -> dict[str, Any]:
         """Swap a store while PD evicts its leaders; return how many it had before, and when it stopped."""
         try:
             evicted = await self._moves.evict_leaders(node.name, on=True)
@@ -140,7 +144,7 @@ class NodeUpgrades:
             await self._moves.evict_leaders(node.name, on=False)
         return {**evicted.measured, "leaders_left": left}
 
-    async def _swap(self, node: Server, parts: _Parts) -> None:
+    async def _swap(self, node: Server, parts: Parts) -> None:
         """Stop the old server, and start the new release on its files. ``parts`` records how long both steps take."""
         try:
             stopped = await self._servers.stop(node.name)
@@ -170,18 +174,19 @@ class NodeUpgrades:
         state = (await node.state()).status
         if failing := self._servers.exits.failing.get(node.name):
             found = msgspec.to_builtins(failing)
-            if node.host.role == "tikv" and await self._api.leader() is None:
+            if node.host.role != "pd" and await self._api.leader() is None:
                 found["cause"] = "other"  # TiKV panics if it starts without a leader of PD
             why = "the kernel kills it for lack of memory" if failing.out_of_memory else "it gives up while it starts"
             return {"state": state, "why": why} | {
                 key: found[key] for key in ("cause", "exit_code", "failed_starts", "lines")
             }
+        observer = "a client" if node.host.role == "tidb" else "PD"
         if version:
-            return {"state": state, "why": f"PD still sees the version {version}, not {expected}"}
-        return {"state": state, "why": f"PD did not see it at work within {SERVE_S:g} s"}
+            return {"state": state, "why": f"{observer} still sees the version {version}, not {expected}"}
+        return {"state": state, "why": f"{observer} did not see it at work within {SERVE_S:g} s"}
 
 
-class _Parts:
+class Parts:
     """Measures the parts of an upgrade, in seconds."""
 
     def __init__(self) -> None:

@@ -43,6 +43,7 @@ from quorumquake.cluster.tikv_in_docker.containers import ContainerCluster, Orig
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
+lazy from quorumquake.cluster.tidb.upgrade import UpgradesWithTidb
 
 
 class ClusterWithAbilities(ContainerCluster):
@@ -84,7 +85,8 @@ class ClusterWithAbilities(ContainerCluster):
         self._outages = TikvOutages(self, self.renew_host)
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         self.faults = CombinedFaults(self.delays, *self.faults.parts, *self._abilities())
-        self.upgrades = NodeUpgrades(self, next_release, self.replace_host) if next_release else None
+        upgrades = UpgradesWithTidb if layout.options.tidb else NodeUpgrades
+        self.upgrades = upgrades(self, next_release, self.replace_host) if next_release else None
 
     def _abilities(self) -> list[object]:
         """Return the parts that add faults. A cluster that outlives its run has only those that ``heal`` can undo."""

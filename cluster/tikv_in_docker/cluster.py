@@ -32,7 +32,7 @@ from quorumquake.harness.config.server_settings import GLOBAL, settings_of_role
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.aio import real_time_runner
-lazy from quorumquake.cluster.tidb.start import require_driver, start_tidb
+lazy from quorumquake.cluster.tidb.start import start_tidb
 
 
 class DockerCluster(ClusterWithAbilities):
@@ -167,8 +167,6 @@ class DockerCluster(ClusterWithAbilities):
         if self._remote and self._client != library.CLIENT_GO and self._origin != "to stay":
             name = self._client if isinstance(self._client, str) else self._client.title
             raise UsageError(f"{name} cannot reach a remote Docker engine: use --client {library.CLIENT_GO}")
-        if self.layout.options.tidb:
-            require_driver()
         self.lock()
         self._logs.begin()
         if self._origin == "existing":
@@ -182,11 +180,11 @@ class DockerCluster(ClusterWithAbilities):
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
-        await self._verify_set()
         if self.layout.options.tidb:
             variables = settings_of_role(self.layout.options.set, GLOBAL)
             self.facts |= await start_tidb(self.servers, variables, on_step, boot=self._origin != "existing")
             await self.pd.look()  # its system tables have regions of their own
+        await self._verify_set()
         self.facts |= await wait_for_spread(self.api, self.layout.options, on_step)
         await self._prepare_faults()
         self.facts |= await self._image_ids()
@@ -211,7 +209,8 @@ class DockerCluster(ClusterWithAbilities):
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
         images = [image for tag in tags for image in layout.images(tag).values()]
-        await ensure_images(self._engine, [*images, *{host.image for host in self.hosts.values()}], self.image_advice)
+        advice = self.image_advice + (", or --tidb-image and --tidb-version" if layout.options.tidb else "")
+        await ensure_images(self._engine, [*images, *{host.image for host in self.hosts.values()}], advice)
         stores = [host.image for host in self.hosts.values() if host.role == "tikv"]
         later = [layout.image("tikv", tag) for tag in tags[1:]]
         self.facts |= await self.memory.prepare(len(self.hosts), stores, later, on_step)

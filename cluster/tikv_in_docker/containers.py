@@ -26,12 +26,11 @@ from quorumquake.cluster.tikv.preload import Preloader
 from quorumquake.cluster.tikv.settings.disk_size import disk_size
 from quorumquake.cluster.tikv.settings.refused import refusal_in
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
-from quorumquake.cluster.tikv.setup.given_settings import require_known_to_pd, require_known_to_tikv
+from quorumquake.cluster.tikv.setup.given_settings import require_in_force, require_known_to_pd
 from quorumquake.cluster.tikv.setup.layout import (
     CONFIG,
     DATA,
     FOLDER,
-    KV_STATUS_PORT,
     PROGRAMS,
     ClusterLayout,
     NodeSpec,
@@ -77,6 +76,7 @@ class ContainerCluster(TikvCluster):
         self._origin: Origin = origin
         debug_info = layout.options.debug_info
         self.memory = MemoryPlan(engine, layout.name, PROGRAMS["tikv"], debug_info, shares_machine=shares_machine)
+        self.memory.tidb = layout.options.tidb
         self._stop_s = STOP_S if next_release else stop_timeout_s(layout.options)
         self.backups = SharedBackupFolder(
             lambda node: self.hosts[node].state(), lambda: self._disk_folder() / BACKUP_FOLDER
@@ -107,11 +107,12 @@ class ContainerCluster(TikvCluster):
         settings = () if self._origin == "existing" else self.layout.options.set
         if keys := settings_of_role(settings, "pd"):
             require_known_to_pd(keys, await self.hosts["pd1"].try_server("--config-check"))
-        if keys := settings_of_role(settings, "tikv"):
-            async with self.access.http_client(_CONFIG_S) as http:
-                url = self.access.url(f"{self.hosts['kv1'].address}:{KV_STATUS_PORT}")
-                in_force = await until(partial(read_configuration, http, url), bool, _CONFIG_S)
-            require_known_to_tikv(keys, in_force)
+        for role in ("tikv", "tidb"):
+            if (keys := settings_of_role(settings, role)) and (servers := self.servers.of(role)):
+                async with self.access.http_client(_CONFIG_S) as http:
+                    url = self.access.url(f"{servers[0].host.address}:{ROLES[role].status_port}")
+                    in_force = await until(partial(read_configuration, http, url), bool, _CONFIG_S)
+                require_in_force(role, keys, in_force)
 
     def _find_limits(self) -> MachineLimits:
         return locality.limits_of_containers(self._engine) if self.shares_machine else MachineLimits()
@@ -130,7 +131,7 @@ class ContainerCluster(TikvCluster):
 
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
-        spec = msgspec.structs.replace(spec, stop_s=self._stop_s)
+        spec = msgspec.structs.replace(spec, stop_s=STOP_S if node.role == "tidb" else self._stop_s)  # it drains
         if self.layout.options.disks and ROLES[node.role].has_data:
             spec = msgspec.structs.replace(spec, disk=self._disk_folder() / node.name, data=DATA)
         if node.role == "tikv":

@@ -1,4 +1,4 @@
-"""Makes images of the PD and TiKV that the user has built. Servers are named by their roles, ``pd`` and ``tikv``."""
+"""Makes images of the servers that the user has built. Servers are named by their roles."""
 
 import hashlib
 from collections.abc import Mapping

@@ -47,6 +47,8 @@ class ClusterWithHosts:
             raise UsageError(
                 f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
             )
+        if file.tidb_database and not cluster.pd_addresses:
+            raise UsageError(f"{path} has a tidb-database, which needs the PD below it: add --cluster pd://HOST:PORT")
         self._cluster = cluster
         self.hosts_file = file
         self._path = path
@@ -86,7 +88,8 @@ class ClusterWithHosts:
         The metrics reader is replaced by one that names the stores as the hosts file does.
         """
         lookout = None if self._api is None else self._open_lookout
-        return replace(self._cluster.facilities(), meter=self.meter, hosts=self, lookout=lookout)
+        tidb = self.hosts_file.tidb_addresses()
+        return replace(self._cluster.facilities(), meter=self.meter, hosts=self, lookout=lookout, tidb_addresses=tidb)
 
     def _open_lookout(self, keys: Sequence[bytes]) -> TikvLookout:
         """Return a lookout that asks all members of PD in the file, because the URL may name only one."""

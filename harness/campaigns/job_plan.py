@@ -35,10 +35,10 @@ class Demand(NamedTuple):
         """Return the demand of a trial in Docker that holds ``clusters`` clusters at once."""
         servers = spec.docker
         assert servers is not None
-        nodes, stores = servers.pd + servers.kv + added_stores, servers.kv + added_stores
+        nodes, stores = sum(servers.counts.values()) + added_stores, servers.kv + added_stores
         debug_info = PUBLISHED_DEBUG_INFO if servers.debug_info == "keep" else 0  # otherwise a job can drop it
         preloaded = with_regions(Preload.of(spec.preload), [{}]).regions * replicas_of(servers) * PER_REPLICA
-        need = MemoryNeed(clusters * nodes, clusters * stores, debug_info, preloaded)
+        need = MemoryNeed(clusters * nodes, clusters * stores, debug_info, preloaded, clusters * servers.tidb)
         return Demand(need.with_harness, clusters * (nodes + RESERVED_ADDRESSES), servers.subnet)
 
     @staticmethod

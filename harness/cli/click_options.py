@@ -11,6 +11,7 @@ import click
 from quorumquake.harness.cli.help_layout import GroupedOption, heading_of
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
 from quorumquake.harness.config.command_options import BINARIES
+from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.image_names import is_binary
 from quorumquake.harness.config.option_table import Group, Option
 from quorumquake.harness.config.option_types import (
@@ -226,7 +227,7 @@ def with_run_images(typed: dict[str, Any], config: Path | None, *, dry_run: bool
     """Like ``with_images``, for a command that reads its TOML file itself. That file may choose the other server."""
     if not has_binary(typed):
         return typed
-    images = run_options("topology", "version", "pd-image", "kv-image")
+    images = run_options("topology", "version", "pd-image", "kv-image", *OF_TIDB)
     return with_images(with_shared(typed, read_file(config), images), dry_run=dry_run)
 
 

@@ -90,6 +90,8 @@ def _start_to_stay(cluster: DockerCluster) -> None:
         raise
     where = "" if cluster.shares_machine else f", inside the Docker network qq-{name}"
     say(f"{name} is ready: PD at {', '.join(cluster.pd_addresses)}{where}")
+    for node, address in cluster.facilities().tidb_addresses.items():
+        say(f"{node} is at mysql://root@{address}/test")
 
 
 async def _up(cluster: DockerCluster) -> None:

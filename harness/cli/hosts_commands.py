@@ -64,7 +64,12 @@ async def _ask_pd(url: str, access: Access) -> tuple[int, list[NodeEntry]]:
     await check_access(parse_pd_url(url), access, for_clients=False)
     with EnvironmentFailure.wrapping(PdError, "PD does not answer"):
         async with ScopedPdApi(parse_pd_url(url), access, HostsFile()) as api:
-            return await api.cluster_id(), await api.servers()
+            servers = await api.servers()
+            try:
+                servers += await api.tidb_servers()
+            except PdError as error:
+                say(f"left out: any TiDB servers, because {error}")
+            return await api.cluster_id(), servers
 
 
 def _by_ssh(server: NodeEntry, reach: str) -> NodeEntry:

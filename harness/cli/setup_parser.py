@@ -9,6 +9,7 @@ import click
 from quorumquake.harness.cli.click_options import CONFIG, takes, with_shared
 from quorumquake.harness.cli.help_layout import Command, CommandGroup
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
+from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.option_types import text
 from quorumquake.harness.config.options import ACCESS, CERTIFICATES, HOSTS, OUTPUT, RUN, run_options
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -21,7 +22,7 @@ lazy from quorumquake.harness.config.given_options import read_file
 _DOCTOR_CLUSTER: Final = frozendict({
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
 })
-_IMAGES: Final = run_options("version", "pd-image", "kv-image")
+_IMAGES: Final = run_options("version", "pd-image", "kv-image", *OF_TIDB)
 _RAW_KEYS: Final = frozendict({
     "raw-cluster": replace(RUN["raw-cluster"], help="The cluster is for raw keys, so look at those.")
 })
@@ -84,7 +85,8 @@ def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Examine what works on this machine.
 
     With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
-    this machine. --version, --pd-image and --kv-image name the images that it looks for. It downloads nothing.
+    this machine. --version, --pd-image and --kv-image name the images that it looks for, and --tidb adds that of TiDB.
+    It downloads nothing.
     """
     file = read_file(config)
     if file.get("raw-cluster") and not {**file, **typed}.get("keyspace"):

@@ -63,6 +63,7 @@ class BinaryOptions:
 
     kv_binary: str = docker_option("", FILE, "A tikv-server to test in Docker. --version then chooses only PD.")
     pd_binary: str = docker_option("", FILE, "A pd-server to use instead of the image of PD.")
+    tidb_binary: str = docker_option("", FILE, "A tidb-server to use instead of the image of TiDB; needs --tidb.")
 
 
 @dataclass(frozen=True, kw_only=True)

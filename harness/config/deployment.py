@@ -11,7 +11,7 @@ from quorumquake.harness.core.errors import UsageError
 
 
 class Server(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A store or a member of PD: where it is, and the settings that it has besides those of its role."""
+    """A server: where it is, and the settings that it has besides those of its role."""
 
     labels: dict[str, str] = {}
     settings: dict[str, Any] = {}
@@ -27,6 +27,9 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
         tikv: the settings of all stores.
         pd: the settings of all members.
         tidb: the settings of all TiDB servers.
+        tidb_servers: a run has as many of them as ``--tidb`` says.
+        tidb_version: the tag of TiDB's image, if the file names another one than ``version``.
+        tidb_notes: like ``notes``, but they matter only to a run with TiDB.
         open_labels: the names of labels that the stores get besides PD's location labels. None if the file gives the
             stores their labels itself, as a TiUP topology does.
         notes: a sentence for each way in which this differs from the file.
@@ -41,6 +44,9 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     tikv: dict[str, Any] = {}
     pd: dict[str, Any] = {}
     tidb: dict[str, Any] = {}
+    tidb_servers: list[Server] = []
+    tidb_version: str = ""
+    tidb_notes: list[str] = []
     open_labels: list[str] | None = None
     notes: list[str] = []
     auto_sync: dict[str, Any] | None = None
@@ -50,9 +56,9 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
         """The value of ``--topology`` on a command line."""
         return self.file
 
-    def servers(self) -> dict[str, Server]:
-        """Return the members and the stores by the names of their nodes."""
-        roles = (("pd", self.members), ("kv", self.stores))
+    def servers(self, tidb: int = 0) -> dict[str, Server]:
+        """Return the members, the stores and so many TiDB servers, by the names of their nodes."""
+        roles = (("pd", self.members), ("kv", self.stores), ("tidb", [*self.tidb_servers, *[Server()] * tidb][:tidb]))
         return {f"{role}{number}": each for role, servers in roles for number, each in enumerate(servers, start=1)}
 
 
@@ -66,7 +72,7 @@ class Labels(msgspec.Struct, frozen=True, omit_defaults=True):
         zone_key: the label whose values ``zone-loss`` takes for zones; empty if there is none.
         zones: the zone of each node that has one.
         are_invented: whether the harness chose the values.
-        members: the labels of those members of PD that have some.
+        members: the labels of those members of PD and TiDB servers that have some.
     """
 
     stores: dict[str, dict[str, str]]

@@ -107,7 +107,8 @@ class DockerOptions:
         """Return the tag of a role's image. That of a binary of PD or TiKV says nothing about TiDB."""
         if role != "tidb":
             return self.version
-        return self.tidb_version or (_RELEASE if self.version.startswith(LOCAL_TAG) else self.version)
+        own = self.tidb_version or (self.topology and self.topology.tidb_version)
+        return own or (_RELEASE if self.version.startswith(LOCAL_TAG) else self.version)
 
     def config_of(self, role: str) -> str:
         """Return the user's configuration file for a role; empty if there is none."""

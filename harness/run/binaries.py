@@ -22,7 +22,7 @@ _BINARY_OPTIONS: Final = frozendict({"pd": "pd-binary", "tikv": "kv-binary"})
 
 
 def with_images(typed: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
-    """Make the images of ``--kv-binary``, ``--pd-binary`` and a binary in ``--against``, and return their options.
+    """Make the images of options such as ``--kv-binary``, and of a binary in ``--against``, and return their options.
 
     A dry run only examines the binaries, and needs no engine.
 
@@ -38,7 +38,14 @@ def with_images(typed: Mapping[str, Any], *, dry_run: bool = False) -> dict[str,
     make = name_images if dry_run else make_images
     chosen = {name: option.default for name, option in SERVERS.items()} | with_topology_read(options)
     names = {role: chosen[option] for role, option in IMAGE_OPTIONS.items()}
+    if "tidb-binary" in typed:
+        if not chosen["tidb"]:
+            raise UsageError("--tidb-binary needs TiDB servers: add --tidb 1")
+        tag = asyncio.run(make({"tidb": chosen["tidb-image"]}, {"tidb": Path(typed["tidb-binary"])}, "", say))
+        options |= {"tidb-image": chosen["tidb-image"], "tidb-version": tag}
     if binaries := {role: Path(typed[option]) for role, option in _BINARY_OPTIONS.items() if option in typed}:
+        if chosen["tidb"] and not options.get("tidb-version"):  # it keeps the release that ``version`` named
+            options["tidb-version"] = (chosen["topology"] and chosen["topology"].tidb_version) or chosen["version"]
         options["version"] = asyncio.run(make(names, binaries, chosen["version"], say))
         options |= {option: names[role] for role, option in IMAGE_OPTIONS.items()}  # a file may name others
     if is_binary(against := options.get("against", "")):

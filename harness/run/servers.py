@@ -24,10 +24,10 @@ from quorumquake.cluster.tikv.setup.store_labels import (
 from quorumquake.cluster.tikv.topology.resize import resize
 from quorumquake.cluster.tikv.topology.sites import WantedSites, sites_of, wanted_sites, with_sites_as_zones
 from quorumquake.harness.config.deployment import Deployment, Labels, Server
-from quorumquake.harness.config.docker_options import MOST_REPLICAS, DockerOptions
+from quorumquake.harness.config.docker_options import MOST_REPLICAS, OF_TIDB, DockerOptions
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG
-from quorumquake.harness.config.server_settings import joined_settings, settings_of_role
+from quorumquake.harness.config.server_settings import GLOBAL, joined_settings, settings_of_role
 from quorumquake.harness.core.errors import UsageError
 lazy from quorumquake.cluster.tikv.topology.reader import read_topology
 
@@ -48,6 +48,12 @@ def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str
 def _chosen(typed: Mapping[str, Any], file: Mapping[str, Any]) -> tuple[dict[str, Any], WantedSites | None]:
     chosen = with_topology_read({**file, **with_topology_read(typed), **joined_settings(file, typed)})
     require_possible(chosen.get("set", ()))
+    of_tidb = [f"--{name}" for name in OF_TIDB if name in typed]
+    of_tidb += [
+        f"--set {role}.{key}" for role in ("tidb", GLOBAL) for key in settings_of_role(typed.get("set", ()), role)
+    ]
+    if of_tidb and "tidb" not in chosen:
+        raise UsageError(f"{of_tidb[0]} needs TiDB servers: add --tidb 1")
     return chosen, wanted_sites(chosen, _pd_config(chosen))
 
 
@@ -153,6 +159,6 @@ def _labels(options: DockerOptions, keys: list[str], level: str, zones: list[str
     labels = Labels(stores, keys, level, are_invented=are_invented)
     if topology is None or zones:
         return labels
-    members = {name: each for name, each in topology.servers().items() if name not in stores}
+    members = {name: each for name, each in topology.servers(options.tidb).items() if name not in stores}
     of_members = {name: member.labels for name, member in members.items() if member.labels}
     return Labels(stores, keys, level, *zones_of(stores, members, keys), are_invented, of_members)

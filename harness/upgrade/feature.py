@@ -111,7 +111,7 @@ class Upgrade(Feature, UpgradesServers):
         servers = self.spec.docker
         old, new = self.spec.releases
         assert servers is not None
-        return [*checkers, Upgraded(old, new, servers.pd + servers.kv, self.spec.concurrency)]
+        return [*checkers, Upgraded(old, new, sum(servers.counts.values()), self.spec.concurrency)]
 
 
 def _why_not(evidence: Evidence) -> str:

@@ -39,7 +39,7 @@ class RollingUpgrade:
         return self.stopped or not self.left
 
     def next_node(self, pd_leader: str | None) -> str:
-        """Return the next node to upgrade: first the followers of PD, then its leader, then the stores."""
+        """Return the next node to upgrade: first the followers of PD, then its leader, then the stores, then TiDB."""
         members = [node for node in self.left if node in self._pds and node != pd_leader]
         return (members or self.left)[0]
 

@@ -224,7 +224,7 @@ RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params 
 
 def test_every_key_of_the_file_is_an_option():
     once = {"--details", "--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
-    once |= {"--kv-binary", "--pd-binary", "--jobs", "--watch", "--port", "--markdown"}
+    once |= {"--kv-binary", "--pd-binary", "--tidb-binary", "--jobs", "--watch", "--port", "--markdown"}
     assert {f"--{key}" for key in IN_FILE if key not in RESERVED} == set(RUN) - once
 
 

@@ -27,6 +27,7 @@ from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older, release_nam
 from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.setup.versions import check_tags, read_versions
 from quorumquake.harness.config.given_options import docker_options
+from quorumquake.harness.core.errors import EnvironmentFailure
 
 ROOT = Path(__file__).parents[2]
 USUAL = docker_options({})
@@ -45,11 +46,13 @@ class Servers:
     folder: Path
     is_local: bool = True
     found: dict = field(default_factory=dict)
+    tidb_image: str = USUAL.tidb_image
 
     @staticmethod
     def named_by(variables, folder):
         defaults = {"PD_IMAGE": USUAL.pd_image, "KV_IMAGE": USUAL.kv_image, "VERSION": USUAL.version, "UPGRADE_TO": ""}
-        return Servers(*(variables.get(name) or default for name, default in defaults.items()), folder.resolve())
+        named = (variables.get(name) or default for name, default in defaults.items())
+        return Servers(*named, folder.resolve(), tidb_image=variables.get("TIDB_IMAGE") or USUAL.tidb_image)
 
     @property
     def options(self):
@@ -62,7 +65,7 @@ class Servers:
         layout = ClusterLayout.of(new_name(), replace(USUAL, pd_image=self.pd_image, kv_image=self.kv_image))
         with contextlib.closing(Engine()) as engine:
             for tag in filter(None, (self.version, self.upgrade_to)):
-                asyncio.run(ensure_images(engine, [layout.image(role, tag) for role in PROGRAMS], _VARIABLES))
+                asyncio.run(ensure_images(engine, list(layout.images(tag).values()), _VARIABLES))
                 self.found[tag] = asyncio.run(read_versions(partial(run_once, engine, layout.name), layout, tag))
             self.is_local = locality.shares_machine(engine)
         prepare_library(CLIENT_GO, say)
@@ -131,6 +134,17 @@ def disks(servers):
 
 def clocks(servers):
     return local_engine(servers) or ("" if platform.machine() == "x86_64" else "needs x86-64")
+
+
+def tidb(servers):
+    """Pull the images of TiDB. Only some trials need them, so the others can run without."""
+    images = [f"{servers.tidb_image}:{tag}" for tag in (servers.version, servers.upgrade_to) if tag]
+    try:
+        with contextlib.closing(Engine()) as engine:
+            asyncio.run(ensure_images(engine, images, _VARIABLES))
+    except EnvironmentFailure:
+        return f"needs {' and '.join(images)}, or another TIDB_IMAGE"
+    return local_engine(servers)
 
 
 def go(_servers):

@@ -14,7 +14,7 @@ from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.results import Results
 from tests.real.campaigns import API_V2, BackupGate, Fuzz, Guarantees, RequestsReport, Search, unpacked
 from tests.real.own_cluster import compose, own_cluster
-from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, rust, second_version
+from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, rust, second_version, tidb
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row, failed
 
 _WORDS = {ExitCode.VALID: "valid", ExitCode.UNKNOWN: "unknown", ExitCode.INTERRUPTED: "no end"}
@@ -107,6 +107,14 @@ class OfBinary(Run):
         return self.run(name, servers, *servers.options, "--kv-binary", servers.copy_tikv(f"{name}-tikv-server"))
 
 
+class OnTidb(Run):
+    """The same with the image of TiDB."""
+
+    def carry_out(self, name, servers):
+        upgrade = ("--upgrade-to", servers.upgrade_to) * self.upgrades
+        return self.run(name, servers, *servers.options, "--tidb-image", servers.tidb_image, *upgrade)
+
+
 class Reported(Run):
     """The same, and the run in the archive of its bug report must have the anomaly too."""
 
@@ -151,6 +159,7 @@ def leaks_judged(results):
 
 _EXAMPLES = shlex.quote(str(ROOT / "examples"))
 _IN_DOCKER = "--cluster docker --seed 1"
+_ON_TIDB = f"{_IN_DOCKER} --tidb 2"
 _BACKUPS = f"{_IN_DOCKER} --backups --only-new"
 _RAW = (
     f"quorumquake run raw {_IN_DOCKER} --deep --nemesis partition,kill,schedule,requests --time-limit 50 "
@@ -245,6 +254,16 @@ TRIALS = {
         also=task_paused,
     ),
     "binary": OfBinary("quorumquake run bank --seed 1 --nemesis partition,kill --time-limit 40", needs=(local_engine,)),
+    "tidb": OnTidb(f"quorumquake run bank {_ON_TIDB} --time-limit 120", needs=(tidb,)),
+    "tidb-deep": OnTidb(f"quorumquake run bank {_ON_TIDB} --deep --only-new --time-limit 120", needs=(tidb,)),
+    "tidb-topology": OnTidb(
+        f"quorumquake run append {_ON_TIDB} --topology {_EXAMPLES}/topology.yaml --set tidb.lease=10s "
+        "--set global.tidb_enable_metadata_lock=OFF --nemesis partition,kill --time-limit 60",
+        needs=(tidb,),
+    ),
+    "tidb-upgrade": OnTidb(
+        f"quorumquake run append {_ON_TIDB} --pd 1 --nemesis pause --time-limit 140", needs=(tidb, second_version)
+    ),
     "search": Search(),
     "raw": Run(_RAW),
     "raw-v2": Run(f"{_RAW} --api-version 2"),

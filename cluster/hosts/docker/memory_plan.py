@@ -16,6 +16,7 @@ from quorumquake.harness.system.memory import GB, MB, Room, amount
 from quorumquake.harness.system.slot import current_slot
 
 PER_NODE: Final = 200 * MB  # without debug information
+MORE_PER_TIDB: Final = 300 * MB  # it needs up to 320 MB for a bank, and more for DDL
 PUBLISHED_DEBUG_INFO: Final = 1900 * MB  # in each store of pingcap/tikv:v8.5.8
 _SPARE: Final = 2 * GB  # for the harness, its clients and its check, and for servers that grow
 
@@ -25,18 +26,20 @@ _announced: set[str] = set()  # a campaign creates many clusters in one process
 class MemoryNeed(NamedTuple):
     """The number of all nodes and of the stores among them, and the bytes of debug information in each store.
 
-    ``preloaded`` has the bytes that all stores together need for the regions of ``--preload``.
+    ``preloaded`` has the bytes that all stores together need for the regions of ``--preload``. ``tidb`` is the
+    number of TiDB servers among the nodes.
     """
 
     nodes: int
     stores: int
     debug_info: int = 0
     preloaded: int = 0
+    tidb: int = 0
 
     @property
     def total(self) -> int:
         """The bytes that all nodes need."""
-        return self.nodes * PER_NODE + self.stores * self.debug_info + self.preloaded
+        return self.nodes * PER_NODE + self.stores * self.debug_info + self.preloaded + self.tidb * MORE_PER_TIDB
 
     def with_more_stores(self, count: int) -> MemoryNeed:
         """Return the need after so many stores have joined."""
@@ -64,7 +67,7 @@ class MemoryPlan:
 
     Attributes:
         joining: how many stores will join during the run.
-        preloaded: see ``MemoryNeed``.
+        preloaded, tidb: see ``MemoryNeed``.
         restarts: whether faults may restart the stores. At each start, a store inflates its debug information on one
             core, and a panic waits for that before it is logged. A kill meanwhile would hide the panic.
     """
@@ -72,6 +75,7 @@ class MemoryPlan:
     def __init__(self, engine: Engine, cluster: str, program: str, wish: str | None, *, shares_machine: bool) -> None:
         self.joining = 0
         self.preloaded = 0
+        self.tidb = 0
         self.restarts = True
         self._engine = engine
         self._cluster = cluster
@@ -88,7 +92,8 @@ class MemoryPlan:
         ``stores`` has the image of each store, and ``later`` those of an upgrade. All of them must exist.
         """
         images = list(dict.fromkeys((*stores, *later)))
-        need = MemoryNeed(nodes, len(stores), await asyncio.to_thread(max, map(self._size_of, images)), self.preloaded)
+        debug_info = await asyncio.to_thread(max, map(self._size_of, images))
+        need = MemoryNeed(nodes, len(stores), debug_info, self.preloaded, self.tidb)
         self._drops = False
         if why := await asyncio.to_thread(self._why_drop, need):
             on_step("preparing an image without debug information")

@@ -62,18 +62,27 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
     Attributes:
         cluster_id: that of PD.
         majority: whether a fault may hit more than a minority.
+        tidb_database: the database in which a run creates its table. Without it, no workload goes through TiDB.
+        tidb_user: the user for that.
     """
 
     NEEDS_MAJORITY: ClassVar[str] = "which needs `majority = true` in the hosts file"
 
     cluster_id: int = 0
     majority: bool = False
+    tidb_database: str = ""
+    tidb_user: str = "root"
     nodes: Mapping[str, NodeEntry] = frozendict()
     faults: Mapping[str, OwnFault] = frozendict()
 
     def names(self) -> list[tuple[str, str]]:
         """Return (host name, address) for each node that PD lists under a host name instead of its address."""
         return [(node.advertised, node.address) for node in self.nodes.values() if node.advertised]
+
+    def tidb_addresses(self) -> dict[str, str]:
+        """Return ``HOST:PORT`` of each TiDB by its name, if the workload goes through them."""
+        nodes = self.nodes.items() if self.tidb_database else ()
+        return {name: f"{node.address}:{node.ports[0]}" for name, node in nodes if node.role == "tidb"}
 
     def with_neighbours(self, names: Collection[str]) -> list[str]:
         """Return these nodes, and then the others at their addresses."""
@@ -135,11 +144,20 @@ def read_hosts(path: Path) -> HostsFile:
                 raise UsageError(
                     f"{where}{seen[what]} and {name} have the same {'server' if what is server else 'port'}"
                 )
+    _check_sql_access(file, where)
     for name, fault in faults.items():
         require_names("node", filter(None, (fault.on, *fault.stops)), nodes, f"{where}[faults.{name}]: ")
         if not fault.start.strip() or not fault.verify.strip():
             raise UsageError(f"{where}[faults.{name}]: start and verify need a command each")
     return file
+
+
+def _check_sql_access(file: HostsFile, where: str) -> None:
+    for key, name in (("tidb-database", file.tidb_database or "unused"), ("tidb-user", file.tidb_user)):
+        if not re.fullmatch(r"[\w.-]{1,64}", name, re.ASCII):  # without the value, which may have a password
+            raise UsageError(f"{where}{key} must be a plain name; a password belongs in MYSQL_PWD or ~/.my.cnf")
+    if file.tidb_database and not file.tidb_addresses():
+        raise UsageError(f'{where}tidb-database needs a node with role = "tidb"')
 
 
 def _tables[T: msgspec.Struct](
@@ -192,6 +210,9 @@ def hosts_text(file: HostsFile) -> str:
         f"cluster-id = {file.cluster_id}",
         "majority = false  # true: a fault may hit more than a minority",
     ]
+    if any(node.role == "tidb" for node in file.nodes.values()):
+        lines.append('# tidb-database = "test"  # sends the workload through TiDB, into a new table of this database')
+        lines.append('# tidb-user = "root"  # its password comes from MYSQL_PWD or ~/.my.cnf')
     for name, node in file.nodes.items():
         lines += ["", f"[nodes.{name}]"]
         lines += [f"{key} = {toml_value(value)}" for key, value in msgspec.to_builtins(node).items()]

@@ -507,6 +507,13 @@ class PdApi:
         except (httpx.HTTPError, ssl.SSLError) as error:
             raise PdError(f"{address}: {_text(error)}") from None
 
+    async def _etcd(self, verb: str, content: dict[str, Any]) -> dict[str, Any]:
+        try:
+            answer = await self._client.post(self.access.url(self._addresses[0], f"/v3/kv/{verb}"), json=content)
+            return answer.raise_for_status().json()
+        except (httpx.HTTPError, ValueError) as error:
+            raise PdError(f"the etcd of PD refuses the call {verb}: {error}") from None
+
     async def ask(
         self, method: Literal["GET", "POST", "DELETE"], path: str, content: Any = None, version: int = 1
     ) -> Any:

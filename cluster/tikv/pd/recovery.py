@@ -82,13 +82,6 @@ class RecoveryApi(PdApi):
         stored = (await self._etcd("range", {"key": _text(key)})).get("kvs")
         return json.loads(base64.b64decode(stored[0]["value"])) if stored else {}
 
-    async def _etcd(self, verb: str, content: dict[str, Any]) -> dict[str, Any]:
-        try:
-            answer = await self._client.post(self.access.url(self._addresses[0], f"/v3/kv/{verb}"), json=content)
-            return answer.raise_for_status().json()
-        except (httpx.HTTPError, ValueError) as error:
-            raise PdError(f"the etcd of PD refuses the call {verb}: {error}") from None
-
 
 def read_stages(stages: Sequence[dict[str, Any]]) -> UnsafeRecovery:
     """Read the output of ``unsafe remove-failed-stores show``. A border that PD hides or omits has no limit."""

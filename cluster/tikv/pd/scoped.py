@@ -1,5 +1,7 @@
 """PD of a cluster that belongs to the user. Requests that change something concern only the regions of the run."""
 
+import json
+from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -88,6 +90,18 @@ class ScopedPdApi(PdApi):
         ]
         return sorted(found, key=lambda node: (node.role, node.address, node.ports))
 
+    async def tidb_servers(self) -> list[NodeEntry]:
+        """Return an entry like those of ``servers`` for each TiDB that is alive by its registration in PD's etcd."""
+        bounds = {"key": b"/topology/tidb/", "range_end": b"/topology/tidb0"}
+        found = await self._etcd("range", {name: b64encode(key).decode() for name, key in bounds.items()})
+        try:
+            values = {b64decode(each["key"]).decode(): b64decode(each["value"]) for each in found.get("kvs", ())}
+            alive = [key.split("/")[3] for key in values if key.endswith("/ttl")]
+            ports = {address: json.loads(values[f"/topology/tidb/{address}/info"])["status_port"] for address in alive}
+        except LookupError, TypeError, ValueError:
+            raise PdError("the registration of a TiDB has an unknown form") from None
+        return [_server("tidb", [address, f":{port}"]) for address, port in sorted(ports.items())]
+
     async def verify_identity(self, path: object) -> None:
         """Verify that the hosts file describes this cluster. ``path`` names the file in error messages.
 
@@ -98,14 +112,16 @@ class ScopedPdApi(PdApi):
         with EnvironmentFailure.wrapping(PdError, "PD does not answer"):
             own = await self.cluster_id()
             servers = await self.servers()
+            servers += await self.tidb_servers() if self._file.tidb_database else []
             replicas = await self.replicas()
+        roles = ("pd", "tikv", *(["tidb"] if self._file.tidb_database else []))
         if not self._file.cluster_id:
             raise UsageError(f"{path} has no cluster-id: if it describes this cluster, add `cluster-id = {own}`")
         if self._file.cluster_id != own:
             raise UsageError(f"{path} describes the cluster {self._file.cluster_id}, but this PD has the id {own}")
         known = {(self.name_at(f"{server.address}:{server.ports[0]}"), server.role) for server in servers}
         for name, node in self._file.nodes.items():
-            if node.role in ("pd", "tikv") and (name, node.role) not in known:
+            if node.role in roles and (name, node.role) not in known:
                 raise UsageError(f"{path}: PD knows no {node.role} at {node.address}:{node.ports[0]}, as {name} says")
             other_roles = {role for known_name, role in known if known_name == name} - {node.role}
             if other_roles:

@@ -61,10 +61,11 @@ _OF_PD: Final = frozendict({
     r"quota-backend-bytes": _PD_SIZE,
     r"election-interval": _PD_DURATION,
 })
+_OF_ROLES: Final = frozendict({"tikv": _OF_TIKV, "pd": _OF_PD})
 
 
 def require_types(role: str, settings: Table, prefix: str = "") -> None:
-    """Raise a UsageError if a ``pd`` or ``tikv`` server could not read a value. It names the key after ``prefix``."""
+    """Raise a UsageError if a server of this role could not read a value. It names the key after ``prefix``."""
     for key, value in each_setting(settings):
         if (wanted := _type_of(role, key)) and not wanted.accepts(value):
             hint = "" if _unquoted(value, wanted) is None else ": remove its quotes"
@@ -80,10 +81,10 @@ def without_quotes(role: str, settings: dict[str, Any]) -> tuple[dict[str, Any],
 
 
 def _type_of(role: str, key: str) -> _Type | None:
-    for pattern, wanted in (_OF_PD if role == "pd" else _OF_TIKV).items():
+    for pattern, wanted in _OF_ROLES.get(role, {}).items():
         if re.fullmatch(pattern, key):
             return wanted
-    if role == "pd" or key.startswith("server.labels."):
+    if role != "tikv" or key.startswith("server.labels."):
         return None
     return _NUMBER if is_pool(key) else _SIZE if is_size(key) else None
 

@@ -13,7 +13,7 @@ from quorumquake.cluster.tikv.setup.placement_rules import describe_placement
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv.setup.store_labels import describe_labels, labels_beside
 from quorumquake.harness.config.deployment import Deployment
-from quorumquake.harness.config.roles import role_of_node
+from quorumquake.harness.config.roles import ROLES, role_of_node
 from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import UsageError
@@ -55,7 +55,7 @@ class ClusterSetup(StoreSetup):
         return self.of_node(node).config(role, own)
 
     def _own_settings(self) -> dict[str, dict[str, object]]:
-        servers = self._options.topology.servers() if self._options.topology else {}
+        servers = self._options.topology.servers(self._options.tidb) if self._options.topology else {}
         return {node: server.settings for node, server in servers.items() if server.settings}
 
     def _own_lines(self) -> dict[str, list[str]]:
@@ -87,8 +87,8 @@ class ClusterSetup(StoreSetup):
 
     def require_set_in_force(self) -> None:
         """Raise a UsageError if another option, or a need of the run, would override a value of ``--set``."""
-        for node, role in (("kv1", "tikv"), ("pd1", "pd")):
-            given = settings_of_role(self._options.set, role)
+        for role in self._options.counts:
+            node, given = f"{ROLES[role].prefix}1", settings_of_role(self._options.set, role)
             in_file = parse_toml(self.config_of_node(node, role), "the configuration") if given else {}
             for key, value in given.items():
                 if (other := value_at(in_file, key)) != value:
@@ -116,8 +116,8 @@ class ClusterSetup(StoreSetup):
 
     def _notes_on_topology(self, topology: Deployment) -> list[str]:
         options = self._options
-        notes = list(map(escaped, topology.notes))
-        for role, file in (("tikv", options.kv_config), ("pd", options.pd_config or "--set")):
+        notes = list(map(escaped, self._changes_to(topology)))
+        for role, file in (("tikv", options.kv_config), ("pd", options.pd_config or "--set"), ("tidb", "--set")):
             in_force = plain_settings(options, role)
             keys = [
                 key for key, value in each_setting(getattr(topology, role)) if value_at(in_force, key, value) != value
@@ -128,13 +128,26 @@ class ClusterSetup(StoreSetup):
                 f"warning: {options.version} is older than {release_name(OLDEST)}, the oldest TiKV that we support"
             )
         servers = f"{count(options.pd, 'member')} of PD and {count(options.kv, 'store')} of {options.version}"
-        return [*notes, f"the cluster has {servers}, with {count(options.replicas or 0, 'replica')} of each region"]
+        notes.append(f"the cluster has {servers}, with {count(options.replicas or 0, 'replica')} of each region")
+        if options.tidb:
+            notes[-1] += f", and {count(options.tidb, 'TiDB server')} of {options.tag_of('tidb')}"
+        return notes
+
+    def _changes_to(self, topology: Deployment) -> list[str]:
+        """Return the notes of a topology. That it has TiDB servers, and the run has none, comes near the top."""
+        if self._options.tidb:
+            return [*topology.notes, *topology.tidb_notes]
+        if not (servers := len(topology.tidb_servers)):
+            return topology.notes
+        left_out = f"TiDB is left out: {topology.file} has {count(servers, 'TiDB server')}"
+        advice = f"add --tidb {min(servers, 2)} to send the workload through them as SQL"
+        return [*topology.notes[:1], f"{left_out}; {advice}", *topology.notes[1:]]
 
     def describe(self) -> dict[str, list[str]]:
         """Describe the common settings, the changes to the topology, the labels, and the settings of single servers."""
         topology, labels = self._options.topology, self._options.labels
         found = {
-            "topology_changes": topology.notes if topology else [],
+            "topology_changes": self._changes_to(topology) if topology else [],
             "placement": [" ".join(note.split()) for note in describe_placement(self._options)],
             "labels": as_lines(labels.stores) if labels else [],
             "own_settings": [f"{node}: {line}" for node, lines in self._own_lines().items() for line in lines],

@@ -1,7 +1,7 @@
-"""Fits the paths, addresses and logs in a user's configuration of TiKV or PD to a cluster in Docker.
+"""Fits the paths, addresses and logs in a user's configuration of a server to a cluster in Docker.
 
 The harness reads only the output of a container, and its faults and archives reach only the data folder. ``RULES``
-lists each key that could escape them, or that names something of another deployment. The keys are those of TiKV and PD
+lists each key that could escape them, or that names something of another deployment. The keys are those of the releases
 from 7.5 on; ``docs/topology.md#settings`` lists them for users.
 """
 
@@ -26,9 +26,12 @@ _EMPTY: Final = ("", [], {})
 _QUIET_LEVELS: Final = ("warn", "warning", "error", "dpanic", "panic", "fatal", "critical")
 _HOST_PORT: Final = r"(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+"  # excludes a time such as 03:00
 _ADDRESS: Final = re.compile(rf"[a-zA-Z][\w+.-]*://.*|(?:[^\s@]+@)?{_HOST_PORT}(?:/.*)?")
-_OUTSIDE: Final = "a test cluster must not contact an outside service"
+OUTSIDE: Final = "a test cluster must not contact an outside service"
 _NO_CREDENTIALS: Final = "logs and kept data must hold no credential"
+_NO_CODE: Final = "no plugin or SQL of another deployment may run in a test"
+_PLAIN_ACCESS: Final = "the harness uses each TiDB as root, with its real version, and without a proxy"
 _OUR_NODES: Final = "the harness chooses the names, addresses and data folders of its nodes"
+_PRIVATE: Final = (OUTSIDE, _OUR_NODES, _NO_CREDENTIALS, _NO_CODE, _PLAIN_ACCESS)
 
 # Takes a key, its value and all settings. Returns the value that the server gets; None removes the key.
 Fit = Callable[[str, Any, Table], Any]
@@ -55,7 +58,7 @@ class Change(NamedTuple):
     def describe(self) -> str:
         """Return the key with both values, but without a value of the user that may have secrets or hosts."""
         new = "is unset" if self.new is None else f"= {toml_value(self.new)}"
-        is_private = self.key.startswith("security.") or self.why in (_OUTSIDE, _OUR_NODES, _NO_CREDENTIALS)
+        is_private = self.key.startswith("security.") or self.why in _PRIVATE
         old = "your value" if is_private else toml_value(self.old)
         return f"{self.key} {new} instead of {old}"
 
@@ -98,11 +101,16 @@ _LOG_FILES: Final = ("log.file.filename", "log-file")
 _LOG_LEVELS: Final = ("log.level", "log-level")
 
 RULES: Final = (
-    Rule(_IN_OUTPUT, _only(), tikv=_LOG_FILES, pd=(*_LOG_FILES, "log.error-output-path")),
-    Rule(_AS_TEXT, _only("text"), tikv=("log.format", "log-format"), pd=("log.format",)),
-    Rule(_AS_TEXT, _at_least_info, tikv=_LOG_LEVELS, pd=_LOG_LEVELS),
-    Rule(_AS_TEXT, _only(True), tikv=("log.enable-timestamp",)),
-    Rule(_AS_TEXT, _only(False), pd=("log.disable-timestamp", "log.disable-caller", "log.sampling")),
+    Rule(_IN_OUTPUT, _only(), tikv=_LOG_FILES, pd=(*_LOG_FILES, "log.error-output-path"), tidb=_LOG_FILES),
+    Rule(_AS_TEXT, _only("text"), tikv=("log.format", "log-format"), pd=("log.format",), tidb=("log.format",)),
+    Rule(_AS_TEXT, _at_least_info, tikv=_LOG_LEVELS, pd=_LOG_LEVELS, tidb=_LOG_LEVELS),
+    Rule(_AS_TEXT, _only(True), tikv=("log.enable-timestamp",), tidb=("log.enable-timestamp",)),
+    Rule(
+        _AS_TEXT,
+        _only(False),
+        pd=("log.disable-timestamp", "log.disable-caller", "log.sampling"),
+        tidb=("log.disable-timestamp",),
+    ),
     Rule(
         f"faults of disks, upgrades and kept data need all data in {DATA}",
         _in_data_folder,
@@ -126,15 +134,27 @@ RULES: Final = (
         _only(),
         tikv=("server.advertise-addr", "server.advertise-status-addr", "pd.endpoints"),
         pd=("name", "advertise-client-urls", "advertise-peer-urls", "initial-cluster", "join"),
+        tidb=(
+            *("host", "advertise-address", "port", "socket", "store", "path", "keyspace-name"),
+            *("status.status-host", "status.status-port", "temp-dir", "tmp-storage-path", "tmp-storage-quota"),
+            *("log.slow-query-file", "log.general-log-file", "instance.tidb_stmt_summary_filename"),
+        ),
     ),
     Rule(_OUR_NODES, _only("new"), pd=("initial-cluster-state",)),
     Rule(_OUR_NODES, _only("auto", "none"), pd=("pd-server.dashboard-address",)),
     Rule(
-        _OUTSIDE,
+        OUTSIDE,
         _only(),
         tikv=("metric.address", "resource-metering.receiver-address"),
         pd=("metric.address", "pd-server.metric-storage", "metering", "keyspace.meta-service-groups"),
+        tidb=("status.metrics-addr", "opentracing", "top-sql.receiver-address", "binlog", "autoscaler-addr"),
     ),
+    Rule(OUTSIDE, _only(False), tidb=("enable-telemetry", "use-autoscaler")),
+    Rule(_NO_CODE, _only(), tidb=("plugin", "instance.plugin_dir", "instance.plugin_load", "initialize-sql-file")),
+    Rule(_PLAIN_ACCESS, _only(), tidb=("proxy-protocol", "server-version", "tidb-release-version")),
+    Rule(_PLAIN_ACCESS, _only(False), tidb=("security.secure-bootstrap", "security.enable-sem", "repair-mode")),
+    Rule(_PLAIN_ACCESS, _only(True), tidb=("status.report-status", "run-ddl", "instance.tidb_enable_ddl")),
+    Rule("a cluster in Docker has no TiFlash", _only(False), tidb=("isolation-read", "disaggregated-tiflash")),
     Rule(
         "a cluster in Docker runs without TLS",
         _only(),
@@ -153,6 +173,11 @@ RULES: Final = (
             "dashboard.tidb-cacert-path",
             "dashboard.tidb-cert-path",
             "dashboard.tidb-key-path",
+        ),
+        tidb=(
+            *(f"security.{prefix}ssl-{file}" for prefix in ("", "cluster-") for file in ("ca", "cert", "key")),
+            *("security.cluster-verify-cn", "security.auth-token-jwks"),
+            *("security.session-token-signing-cert", "security.session-token-signing-key"),
         ),
     ),
     Rule(
@@ -210,14 +235,15 @@ def _unset_private_values(table: dict[str, Any], ruled: set[tuple[int, str]], pr
             changes += _unset_private_values(value, ruled, f"{prefix}{name}.")
         elif isinstance(value, str) and value and is_secret_name(name):
             changes.append(Change(f"{prefix}{name}", table.pop(name), None, _NO_CREDENTIALS))
-        elif (id(table), name) not in ruled and _has_address(value):
-            changes.append(Change(f"{prefix}{name}", table.pop(name), None, _OUTSIDE))
+        elif (id(table), name) not in ruled and has_address(value):
+            changes.append(Change(f"{prefix}{name}", table.pop(name), None, OUTSIDE))
     return changes
 
 
-def _has_address(value: Any) -> bool:
+def has_address(value: Any) -> bool:
+    """Return whether a value is or contains a URL or ``HOST:PORT``."""
     if isinstance(value, list | dict):
-        return any(map(_has_address, value.values() if isinstance(value, dict) else value))
+        return any(map(has_address, value.values() if isinstance(value, dict) else value))
     return isinstance(value, str) and any(_ADDRESS.fullmatch(part.strip()) for part in value.split(","))
 
 
@@ -225,7 +251,7 @@ def _places(table: dict[str, Any], key: str, *, ignores_case: bool) -> Iterator[
     """Yield the table and the name of each spelling of a key. Go's parser of TOML ignores the case of names."""
     first, _, rest = key.partition(".")
     for name, value in table.items():
-        if (name.lower() if ignores_case else name) != first:
+        if (name.casefold() if ignores_case else name) != first:
             continue
         if not rest:
             yield table, name

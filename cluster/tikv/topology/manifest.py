@@ -10,6 +10,7 @@ from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
 from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.image_names import split_image
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import listed, printable
@@ -17,7 +18,6 @@ from quorumquake.harness.core.text import listed, printable
 _KIND: Final = "TidbCluster"
 _OPERATOR_2: Final = "core.pingcap.com/"
 _COMPONENTS: Final = frozendict({
-    "tidb": "TiDB",
     "tiflash": "TiFlash",
     "tiproxy": "TiProxy",
     "ticdc": "TiCDC",
@@ -56,14 +56,16 @@ _UNITS: Final = frozendict({
 
 
 def read_manifest(documents: list[dict[Any, Any]]) -> Described:
-    """Return what the one TidbCluster among the objects of a file says of PD and TiKV. Raises UsageError."""
+    """Return what the one TidbCluster among the objects of a file says of PD, TiKV and TiDB. Raises UsageError."""
     spec = part(_the_cluster(documents), "spec", dict)
-    pd, tikv = (part(spec, role, dict, "spec") for role in ("pd", "tikv"))
+    pd, tikv, tidb = (part(spec, role, dict, "spec") for role in ROLES)
     joined = spec.get("cluster") or spec.get("pdAddresses")
     if joined and not pd.get("replicas"):
         raise UsageError("its TidbCluster joins another cluster, which has PD: give the manifest of that one")
     members, stores = _servers(pd, "pd"), _servers(tikv, "tikv")
     (pd_image, pd_version), (kv_image, version) = _image(spec, "pd"), _image(spec, "tikv")
+    tidb_image, tidb_version = _image(spec, "tidb") if tidb else ("", "")
+    is_published = tidb_image in ("", "pingcap/tidb")
 
     notes = ["its TidbCluster is part of a larger cluster, and the run has only this part"] if joined else []
     if images := [each for each in (pd_image, kv_image) if each not in ("", "pingcap/pd", "pingcap/tikv")]:
@@ -84,6 +86,12 @@ def read_manifest(documents: list[dict[Any, Any]]) -> Described:
         version,
         tikv=_settings(tikv, "spec.tikv.config"),
         pd=_settings(pd, "spec.pd.config"),
+        tidb=_settings(tidb, "spec.tidb.config"),
+        tidb_servers=_servers(tidb, "tidb") if tidb.get("replicas") else [],
+        tidb_version=tidb_version,
+        tidb_notes=[]
+        if is_published
+        else [f"the run does not pull {tidb_image}; name such an image with --tidb-image"],
         open_labels=[of_type(key, str, "each of storeLabels") for key in part(tikv, "storeLabels", list, "spec.tikv")],
         notes=notes,
         store_memory=_bytes(value_at(tikv, "limits.memory") or 0, "spec.tikv.limits.memory"),
@@ -122,7 +130,8 @@ def _kinds(objects: list[dict[Any, Any]]) -> str:
 def _servers(component: dict[Any, Any], role: str) -> list[Server]:
     replicas = part(component, "replicas", int, f"spec.{role}")
     if not 0 < replicas <= _MOST_SERVERS:
-        raise UsageError(f"spec.{role}.replicas must be from 1 to {_MOST_SERVERS:,}, because a run needs PD and TiKV")
+        why = "" if role == "tidb" else ", because a run needs PD and TiKV"
+        raise UsageError(f"spec.{role}.replicas must be from 1 to {_MOST_SERVERS:,}{why}")
     return [Server()] * replicas
 
 

@@ -14,6 +14,7 @@ from quorumquake.cluster.tikv.topology.manifest import read_manifest
 from quorumquake.cluster.tikv.topology.tiup import is_tiup, read_tiup
 from quorumquake.cluster.tikv.topology.yaml_file import parse_yaml
 from quorumquake.harness.config.deployment import Deployment, Server
+from quorumquake.harness.config.image_names import TAG
 from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import YAML_SIZE, read_bytes
@@ -91,10 +92,22 @@ def _for_docker(found: Deployment, described: Described) -> Deployment:
         del found.pd["replication-mode"]
     tikv, stores, of_tikv = _fitted("tikv", found.tikv, found.stores)
     pd, members, of_pd = _fitted("pd", found.pd, found.members)
-    for name, fitted in (("TiKV", of_tikv), ("PD", of_pd)):
-        reasons = fitted.by_reason().items()
-        notes += [f"changed for {name} in {file}, because {why}: {', '.join(each)}" for why, each in reasons]
-    return replace(found, stores=stores, members=members, tikv=tikv, pd=pd, notes=notes, auto_sync=auto_sync)
+    notes += [*_changes("TiKV", file, of_tikv), *_changes("PD", file, of_pd)]
+    found = replace(found, stores=stores, members=members, tikv=tikv, pd=pd, notes=notes, auto_sync=auto_sync)
+    tidb, sql_servers, of_tidb = _fitted("tidb", found.tidb, found.tidb_servers or [Server()])
+    has_own_tag = found.tidb_version != found.version and TAG.fullmatch(found.tidb_version)
+    return replace(
+        found,
+        tidb=tidb,
+        tidb_servers=sql_servers if found.tidb_servers else [],
+        tidb_version=found.tidb_version if has_own_tag else "",
+        tidb_notes=[*(f"{file}: {note}" for note in found.tidb_notes), *_changes("TiDB", file, of_tidb)],
+    )
+
+
+def _changes(server: str, file: str, fitted: Fitted) -> list[str]:
+    reasons = fitted.by_reason().items()
+    return [f"changed for {server} in {file}, because {why}: {', '.join(each)}" for why, each in reasons]
 
 
 def _fitted(role: str, common: dict[str, Any], servers: list[Server]) -> tuple[dict[str, Any], list[Server], Fitted]:

@@ -80,7 +80,8 @@ def _with_version(deployment: Deployment, asked: str | None) -> Deployment:
         problem = f"has the version {printable(own)!r}, which is no tag" if own else "names no version"
         raise UsageError(f"{deployment.file} {problem}: give the release to test with --version")
     if asked and own and asked != own:
-        return _changed(deployment, "--version wins", f"{asked} instead of {printable(own)}", version=asked)
+        what = f"{asked} instead of {printable(own)}"
+        return _changed(deployment, "--version wins", what, version=asked, tidb_version="")
     return replace(deployment, version=asked or own)
 
 

@@ -15,7 +15,6 @@ from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import count, printable
 
 _COMPONENTS: Final = frozendict({
-    "tidb_servers": "TiDB",
     "tiflash_servers": "TiFlash",
     "tiproxy_servers": "TiProxy",
     "cdc_servers": "TiCDC",
@@ -30,6 +29,7 @@ _COMPONENTS: Final = frozendict({
 })
 SECTIONS: Final = (
     *("global", "monitored", "component_versions", "component_sources", "server_configs", "tikv_servers", "pd_servers"),
+    "tidb_servers",
     *_COMPONENTS,
 )
 _CONFIGURED: Final = (
@@ -43,6 +43,7 @@ _OF_INSTANCES: Final = (
 _INSTANCE_KEYS: Final = frozendict({
     "tikv": (*_OF_INSTANCES, "port", "status_port", "advertise_addr", "advertise_status_addr", "offline", "numa_cores"),
     "pd": (*_OF_INSTANCES, "name", "client_port", "peer_port", "advertise_client_addr", "advertise_peer_addr"),
+    "tidb": (*_OF_INSTANCES, "port", "status_port", "advertise_address", "numa_cores"),
 })
 _PINNING: Final = ("numa_node", "numa_cores")
 _META: Final = ("tidb_version", "topology")
@@ -54,14 +55,14 @@ def is_tiup(document: dict[Any, Any]) -> bool:
 
 
 def read_tiup(document: dict[Any, Any]) -> Described:
-    """Return what a topology says of PD and TiKV. Raises UsageError."""
+    """Return what a topology says of PD, TiKV and TiDB. Raises UsageError."""
     version = ""
     if "topology" in document:
         version, document = part(document, "tidb_version", str), part(document, "topology", dict)
     require_names("section", map(str, document), SECTIONS)
     configs = part(document, "server_configs", dict)
     require_names("component", map(str, configs), _CONFIGURED, "server_configs: ")
-    tikv, pd = (
+    tikv, pd, tidb = (
         as_settings(part(configs, role, dict, "server_configs"), f"server_configs.{role}") for role in _INSTANCE_KEYS
     )
     common_labels = _take_labels(tikv.get("server"), "server_configs.tikv")
@@ -77,16 +78,21 @@ def read_tiup(document: dict[Any, Any]) -> Described:
         Server(labels_of_hosts.get(host, {}) | _take_labels(settings, where), settings)
         for where, host, settings in _instances(document, "pd")
     ]
+    sql_servers = [
+        Server(labels_of_hosts.get(host, {}) | _take_labels(laid_over(tidb, settings).copy(), where), settings)
+        for where, host, settings in _instances(document, "tidb")
+    ]  # TiDB keeps its labels among its settings, because they decide which replicas are the closest
     offline = len(document["tikv_servers"]) - len(instances)
     versions = part(document, "component_versions", dict)
     tags = [_tag(part(versions, role, str, "component_versions") or version) for role in _INSTANCE_KEYS]
     left_out = [name for section, name in _COMPONENTS.items() if document.get(section)]
     left_out += [count(offline, "offline store")] if offline else []
-    of_stores, of_members = (_limits(document, role) for role in _INSTANCE_KEYS)
+    of_stores, of_members = (_limits(document, role) for role in ("tikv", "pd"))
     left_out += [printable(name) for limits in (*of_stores, *of_members) for name in limits]
     left_out += ["TLS"] if _is_on(part(document, "global", dict).get("enable_tls")) else []
     sizes = [parse_size(limits.get("resource_control.memory_limit")) for limits in of_stores]
-    deployment = Deployment("", stores, members, tags[0], tikv, pd, store_memory=min(filter(None, sizes), default=0))
+    memory = min(filter(None, sizes), default=0)
+    deployment = Deployment("", stores, members, tags[0], tikv, pd, tidb, sql_servers, tags[2], store_memory=memory)
     return Described("TiUP topology", deployment, tags[1], left_out)
 
 
@@ -114,7 +120,7 @@ def _instances(document: dict[Any, Any], role: str) -> list[tuple[str, str, dict
         if not _is_on(instance.get("offline")):
             config = of_type(instance.get("config"), dict, f"config in {where}")
             found.append((where, str(instance["host"]), as_settings(config, where)))
-    if not found:
+    if not found and role != "tidb":
         raise UsageError(f"it has no {role}_servers; `tiup cluster show-config NAME` prints a whole topology")
     return found
 

@@ -17,6 +17,7 @@ from typing import Any, Final
 from quorumquake.cluster.sql.connection import DRIVERS
 from quorumquake.harness.cli.doctor.clients import CLIENTS
 from quorumquake.harness.cli.doctor.diagnosis import Diagnosis, Note
+from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.option_table import PD
 from quorumquake.harness.config.options import ACCESS, SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
@@ -162,7 +163,7 @@ def _release(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
 
 
 def _image_of(option: str, typed: Mapping[str, Any]) -> str:
-    """Return the image, with its tag, that a run would take for ``pd-image`` or ``kv-image``."""
+    """Return the image, with its tag, that a run would take for an option such as ``kv-image``."""
     return ":".join(typed.get(name, SERVERS[name].default) for name in (option, "version"))
 
 
@@ -173,6 +174,9 @@ def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iter
         ("image of PD", _image_of("pd-image", typed), pull),
         ("image of TiKV", _image_of("kv-image", typed), pull),
     ]
+    if not typed.keys().isdisjoint(OF_TIDB):
+        tidb = {"version": typed["tidb-version"]} if "tidb-version" in typed else {}
+        needed.append(("image of TiDB", _image_of("tidb-image", {**typed, **tidb}), pull))
     helper = images.helper_image()
     if os.environ.get(images.VARIABLE):
         needed.append(("helper image", helper, pull))
@@ -227,7 +231,8 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
         size = memory_plan.PUBLISHED_DEBUG_INFO if is_published else 0
         source = "the usual debug information of a published image"
         unknown = f", and more with --debug-info keep if {image} has any; it is not here, or cannot be read"
-    least = memory_plan.MemoryNeed(SERVERS["pd"].default, 0).with_more_stores(_DEEP_STORES)
+    tidb = typed.get("tidb", 0)
+    least = memory_plan.MemoryNeed(SERVERS["pd"].default + tidb, 0, tidb=tidb).with_more_stores(_DEEP_STORES)
     text = f"{amount(room.free)} free {room.where}; " if room else ""
     text += f"the {least.nodes} nodes of a deep run"
     if not size:

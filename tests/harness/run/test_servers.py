@@ -97,7 +97,7 @@ def test_nine_stores_in_three_zones_become_six_with_their_labels_and_settings():
     assert [node.name for node in planned.cluster.nodes if node.zone == "west"] == ["pd2", "kv3", "kv4"]
     assert {fault.plan["zone"] for fault in planned.schedule.faults} <= {"east", "west", "north"}
     assert "192.0.2." not in f"{found} {msgspec.json.encode(planned.spec)}"
-    for change in ("6 stores instead of 9", 'capacity = "256MB" instead of "48GB"', "TiDB and monitoring", "host=n3"):
+    for change in ("6 stores instead of 9", 'capacity = "256MB" instead of "48GB"', "add --tidb 1", "host=n3"):
         assert change in notes(planned)
 
 

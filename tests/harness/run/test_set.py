@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv.setup.given_settings import require_known_to_pd, require_known_to_tikv
+from quorumquake.cluster.tikv.setup.given_settings import require_in_force, require_known_to_pd
 from quorumquake.harness.config.server_settings import settings_of_role
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
@@ -78,9 +78,9 @@ def test_a_setting_that_cannot_take_effect_is_refused(setting, options, named):
 
 def test_a_key_that_the_servers_do_not_know_is_refused():
     in_force = {"raftstore": {"hibernate-regions": True, "capacity": None}}
-    require_known_to_tikv(["raftstore.capacity"], in_force)
+    require_in_force("tikv", ["raftstore.capacity"], in_force)
     with pytest.raises(UsageError, match=r"mean tikv\.raftstore\.hibernate-regions"):
-        require_known_to_tikv(["raftstore.hibernate-region"], in_force)
+        require_in_force("tikv", ["raftstore.hibernate-region"], in_force)
     output = "Config contains undefined item: old, schedule.limit\n"
     require_known_to_pd(["lease"], output)
     with pytest.raises(UsageError, match=r"pd\.schedule\.limit"):

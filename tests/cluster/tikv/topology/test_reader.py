@@ -79,10 +79,10 @@ def test_anchors_a_byte_order_mark_and_windows_lines(read):
 
 def test_the_meta_file_of_a_deployed_cluster_has_the_version_and_no_offline_store(read):
     stores = [{"host": "a"}, {"host": "b", "offline": True}]
-    topology = {"pd_servers": [{"host": "a"}], "tikv_servers": stores, "tidb_servers": [{}], "cdc_servers": []}
+    topology = {"pd_servers": [{"host": "a"}], "tikv_servers": stores, "tiflash_servers": [{}], "cdc_servers": []}
     found = read(yaml.dump({"user": "tidb", "tidb_version": "v7.5.6", "topology": topology}))
     assert (found.version, len(found.stores)) == ("v7.5.6", 1)
-    assert found.notes[1].endswith(": TiDB and 1 offline store")
+    assert found.notes[1].endswith(": TiFlash and 1 offline store")
 
 
 @pytest.mark.parametrize(
