@@ -10,7 +10,6 @@ from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.hosts.servers import Server, Servers
 from quorumquake.cluster.sql import mysql
 from quorumquake.cluster.sql.connection import SqlConnection, SqlError
-from quorumquake.cluster.tikv.pd.readiness import READY_S
 from quorumquake.harness.config.server_settings import GC_VARIABLE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.system.aio import until
@@ -42,6 +41,7 @@ _RECORDED: Final = (
     *CHECKING,
 )
 _PROBE: Final = "SELECT COUNT(*) FROM mysql.tidb"  # ``SELECT 1`` would pass without the stores
+READY_S: Final = 300.0  # the system tables take 10 s on an idle machine, and minutes on a crowded one
 _ANSWER_S: Final = 30.0
 
 
