@@ -396,6 +396,8 @@ _OF_DRIVERS: Final = frozendict({
 _OF_CLUSTER: Final = frozendict({
     "server-crash": Description("servers", "Server crashed",
         "A server crashed, although it must survive all faults of this run."),
+    "statement-panic": Description("panics", "Statement panicked",
+        "TiDB recovered from a panic in a statement. The server went on, and the client got an error."),
     "unreadable-data": Description("servers", "Server cannot start from its data",
         "After a fault of its disk was healed, a server gave up each start because of its own files."),
     "broken-rule": Description("rules", "Broken rule",

@@ -9,7 +9,8 @@ An effect applies, verifies and undoes itself, also from the journal after a cra
 that reset the clocks.
 
 ``scenario_faults.py`` reads the faults of a scenario, ``steps.py`` orders them, and ``waits.py`` carries out their
-waits. ``targets.py`` says which targets a plan can have, and ``sides.py`` which links.
+waits. ``targets.py`` says which targets a plan can have, and ``sides.py`` which links. ``tidb_schedule.py``
+draws the faults of TiDB servers.
 
 Each fault has a row in ``harness/history/fault_table.py`` with what checkers, reports and searches must know, such as
 the exits that it excuses. If a fault limits or ignores a value of a scenario, ``scenario_notes.py`` must say so.

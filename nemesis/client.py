@@ -211,7 +211,7 @@ class NemesisClient:
 
     def _require_majority(self, fault: Fault) -> None:
         """Raise NotApplicable if the fault would have to wait for servers that other faults hold down or cut off."""
-        for role, nodes in self._topology.roles.items():
+        for role, nodes in self._topology.below_tidb().roles.items():
             if fault.needs_majority and not self._active.has_majority(nodes):
                 name = {PD: "PD members", TIKV: "stores"}.get(role, f"nodes with the role {role}")
                 raise NotApplicable(f"no majority of the {name} is connected just now")

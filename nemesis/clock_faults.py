@@ -129,6 +129,7 @@ class ClockStep(LastingFault):
     wording = ClockSkew.wording
     needs = ("step_monotonic", "partition")
     aims_at = (("region-leader", 1),)
+    fits_tidb = False
     recovery_ms = (2_000, 4_000, 8_000)
     parameters = (Parameter("back_ms", whole_number(1, MOST_MS), 60_000, drawn=(20_000, 30_000, 45_000, 60_000)),)
 
@@ -139,7 +140,7 @@ class ClockStep(LastingFault):
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return effects that cut the targets off from all other servers, and then step their monotonic clocks back."""
         targets = find_clock_targets(plan, situation)
-        rest = [node for node in situation.topology.servers if node not in targets]
+        rest = [node for node in situation.topology.below_tidb().servers if node not in targets]  # TiDB is a client
         steps = [Stepped(node, -plan["back_ms"] * MILLISECOND) for node in targets]
         return Injection(targets, [Severed(Cut.between(targets, rest))], then=steps)
 

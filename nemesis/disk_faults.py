@@ -19,6 +19,7 @@ IOPS: Final = (5, 10, 20, 50)
 
 class _DiskFault(LastingFault):
     in_all = False
+    fits_tidb = False
     recovery_ms = Pause.recovery_ms
     lengths = (25, 40, 35)
     lengths_on_several = (50, 50, 0)

@@ -17,8 +17,8 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.nemesis.effects import Effect
-from quorumquake.nemesis.given_targets import complete_key, complete_targets
-from quorumquake.nemesis.situation import Situation, Topology
+from quorumquake.nemesis.given_targets import complete_key, complete_targets, without_tidb
+from quorumquake.nemesis.situation import TIDB, Situation, Topology
 from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams, WeightedAims, draw_targets, why_no_role, why_no_target
 
 # Two limits of TiKV decide what a fault can cause: a lock lives for 3 s, and an election takes 10 to 20 s.
@@ -118,6 +118,7 @@ class Fault(ABC):
         calm_ms: how long the simulated cluster takes to carry it out while all servers are well. 0: the fault does not
             need leaders, so it is possible at any time.
         parameters: what its plans hold besides the targets, in the order of ``draw``.
+        fits_tidb: whether a TiDB can be its target.
         takes_sides: whether a scenario may name its links by ``to`` and ``direction``; see ``nemesis.sides``.
     """
 
@@ -141,6 +142,7 @@ class Fault(ABC):
     recovery_ms: ClassVar[tuple[int, ...]] = ()
     calm_ms: ClassVar[int] = 0
     parameters: ClassVar[tuple[Parameter, ...]] = ()
+    fits_tidb: ClassVar[bool] = True
     takes_sides: ClassVar[bool] = False
 
     def __init_subclass__(cls, **arguments: Any) -> None:
@@ -159,7 +161,8 @@ class Fault(ABC):
 
     def target_roles(self, topology: Topology) -> list[str]:
         """Return the roles of the nodes that a scenario may name in ``on``; none if the fault takes no ``on``."""
-        return list(topology.roles) if self.aims_at or self.takes_sides else []
+        roles = [role for role in topology.roles if self.fits_tidb or role != TIDB]
+        return roles if self.aims_at or self.takes_sides else []
 
     def why_idle(self, plan: FaultParams, topology: Topology) -> str:  # noqa: ARG002
         """Return why a completed plan would change nothing, and what it needs; empty if it has an effect."""
@@ -187,7 +190,8 @@ class Fault(ABC):
         """
         if self.aims_at_key:
             return self.with_parameters(given, topology, {"key": complete_key(given, topology)})
-        return self.with_parameters(given, topology, complete_targets(given, topology) if self.aims_at else {})
+        targets = complete_targets(given, topology) if self.aims_at else {}
+        return self.with_parameters(given, topology, targets if self.fits_tidb else without_tidb(targets, topology))
 
     def with_parameters(self, given: Mapping[str, Any], topology: Topology, targets: FaultParams) -> FaultParams:
         """Return ``targets`` plus the fault's ``parameters``, with checked values from ``given`` or with defaults."""

@@ -2,10 +2,12 @@
 
 from collections import Counter
 from collections.abc import Collection
+from typing import cast
 
+from quorumquake.cluster.api.ddl_owner import DdlOwners
 from quorumquake.nemesis.situation import NotApplicable, Situation
 from quorumquake.nemesis.targets import (
-    AT_REGION,
+    AT_LEADER,
     CHOSEN,
     ENTRY_WORDS,
     PICKS,
@@ -23,7 +25,7 @@ def find_targets(plan: FaultParams, situation: Situation, taken: Collection[str]
         NotApplicable: no node is in the state that the plan names, and the plan has no substitute.
     """
     on, key = plan["on"], plan.get("key", 0)
-    if on in ("pd-leader", *AT_REGION) and situation.takes_substitutes:
+    if on in AT_LEADER and situation.takes_substitutes:
         leader = _leader(on, situation, key)
         return list(plan["nodes"]) if leader is None else [leader]
     if any(entry in (*PICKS, *situation.topology.steps, *situation.steps) for entry in entries_of(on)):
@@ -55,6 +57,8 @@ def find_side(on: str, situation: Situation, taken: Collection[str] = (), key: i
 def _leader(entry: str, situation: Situation, key: int) -> str | None:
     if entry == "pd-leader":
         return situation.faults.pd_leader()
+    if entry == "ddl-owner":
+        return cast("DdlOwners", situation.faults).ddl_owner()
     if entry == "isolated" and situation.isolated:
         return situation.isolated[0]
     return situation.faults.region_leader(situation.keys[key])
@@ -65,6 +69,8 @@ def _choose(entry: str, situation: Situation, others: Collection[str]) -> str | 
     faults, topology = situation.faults, situation.topology
     unfit = {*others, *situation.down, *situation.forbidden}
     free = [node for node in topology.roles[ROLE_OF[entry]] if node not in unfit]
+    if entry == "any-tidb":
+        return next(iter(free), None)
     if entry == "pd-follower":
         leader = faults.pd_leader()
         return next((node for node in free if leader not in (None, node)), None)
@@ -104,7 +110,8 @@ def find_available_targets(plan: FaultParams, situation: Situation, unavailable:
         return available
     peers = topology.peers(targets[0])
     at = peers.index(targets[0])
-    for node in (*peers[at:], *peers[:at], *topology.servers):
+    others = () if peers == topology.tidbs else topology.below_tidb().servers
+    for node in (*peers[at:], *peers[:at], *others):
         if node not in unavailable:
             return [node]
-    raise NotApplicable("every node is down already")
+    raise NotApplicable(f"every {'node' if others else 'TiDB'} is down already")

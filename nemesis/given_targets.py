@@ -45,6 +45,15 @@ def complete_targets(given: Mapping[str, Any], topology: Topology, *, clients: b
     return {**plan, "key": complete_key(given, topology)} if set(entries_of(on)) & set(AT_REGION) else plan
 
 
+def without_tidb(targets: FaultParams, topology: Topology) -> FaultParams:
+    """Take the TiDB servers out of a group such as ``all``. Raise a UsageError if the targets name one."""
+    nodes = [node for node in targets["nodes"] if node not in topology.tidbs]
+    is_group = targets["on"] == "all" or place_of(targets["on"]) in topology.places
+    if nodes != targets["nodes"] and not (is_group and nodes):
+        raise UsageError("only stores and members of PD have this fault, because TiDB keeps no data: aim at these")
+    return {**targets, "nodes": nodes}
+
+
 def _fallback(named: Any, on: str, usual: list[str], topology: Topology) -> list[str]:
     if not isinstance(named, Collection):
         raise UsageError(f'nodes must be a list of nodes, such as ["{usual[0]}"]')

@@ -129,6 +129,8 @@ async def _restart(situation: Situation, node: str, *, moves_leaders: bool) -> E
     """
     await situation.faults.look()
     led = len(situation.faults.leaders())
+    if node in situation.topology.tidbs:  # it leads nothing
+        return await situation.restart(node, graceful=True)
     restart = _restart_without_leaders(situation, node) if moves_leaders else situation.restart(node, graceful=True)
     evidence = await restart
     if not led and not situation.topology.pds:  # this cluster has no leaders to wait for

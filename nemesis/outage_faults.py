@@ -33,6 +33,7 @@ class Outage(LastingFault):
     recovery_ms = Kill.recovery_ms
     aims_at = (("region-leader", 1), ("pd-leader", 1))
     most_attempts = 3
+    fits_tidb = False
     roles: ClassVar[tuple[str, ...]] = (TIKV, PD)
 
     def why_not_on(self, role: str, topology: Topology) -> str:

@@ -17,7 +17,7 @@ from quorumquake.nemesis.schedule import Schedule, fixed_times_of
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.steps import longest_ns
-from quorumquake.nemesis.targets import AT_REGION, FaultParams, usual_nodes
+from quorumquake.nemesis.targets import AT_LEADER, AT_REGION, FaultParams, usual_nodes
 
 
 def scenario_notes(
@@ -98,7 +98,7 @@ def _on_targets(given: FaultParams, fault: PlannedFault, topology: Topology, *, 
     role = {"pds": topology.pds, "stores": topology.stores}.get(on) or topology.roles.get(on)
     if role and not set(nodes) <= set(role):
         yield f"on is ignored, because nodes has servers of another role; {hit}"
-    if is_written and on in ("pd-leader", *AT_REGION) and nodes != usual_nodes(topology, on) and "nodes" in given:
+    if is_written and on in AT_LEADER and nodes != usual_nodes(topology, on) and "nodes" in given:
         yield f"nodes is ignored, because a written fault hits only {on}"
 
 

@@ -223,6 +223,7 @@ def draw_schedule(
     for kind in kinds:
         if reason := FAULTS[kind].why_impossible(topology):
             raise UsageError(f"the fault {kind} is not possible here: {reason}")
+    topology = topology.below_tidb()  # ``tidb_schedule`` adds the faults of TiDB
     fixed = {kind: fixed_times_of(FAULTS[kind], topology, limit_ns) for kind in kinds}
     drawn = [kind for kind in kinds if not fixed[kind]]
     builder = ScheduleBuilder(drawn, topology, streams, limit_ns, elections)

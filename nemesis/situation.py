@@ -17,6 +17,7 @@ from quorumquake.nemesis.effects import Effect
 
 PD: Final = "pd"
 TIKV: Final = "tikv"
+TIDB: Final = "tidb"
 BASIC_ASPECTS: Final = ("loss", "delay")  # those of ``cluster.api.ASPECTS`` that the simulated cluster has
 
 
@@ -76,6 +77,15 @@ class Topology(msgspec.Struct, frozen=True):
         for node in self.others:
             roles[node.role] = (*roles.get(node.role, ()), node.name)
         return {role: names for role, names in roles.items() if names}
+
+    @property
+    def tidbs(self) -> tuple[str, ...]:
+        """The TiDB servers, if there are stores below them. Any one of them can serve alone."""
+        return tuple(node.name for node in self.others if node.role == TIDB and self.stores)
+
+    def below_tidb(self) -> Topology:
+        """Return the topology without the ``tidbs``. Zones and places keep them."""
+        return msgspec.structs.replace(self, others=tuple(node for node in self.others if node.name not in self.tidbs))
 
     def peers(self, node: str) -> tuple[str, ...]:
         """Return the nodes with the role of this one, itself included."""

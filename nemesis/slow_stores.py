@@ -7,7 +7,7 @@ from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU, CpuShare
 from quorumquake.harness.config.option_types import whole_number
 from quorumquake.nemesis.effects import Stage
 from quorumquake.nemesis.effects.base import GradedEffect
-from quorumquake.nemesis.fault import Injection, Parameter
+from quorumquake.nemesis.fault import Fault, Injection, Parameter
 from quorumquake.nemesis.found_targets import find_available_targets
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
@@ -61,12 +61,12 @@ class _SlowServer(StoreFault):
     aims_at = (("region-leader", 2), ("one", 1))
 
     def target_roles(self, topology: Topology) -> list[str]:
-        """Return all roles."""
-        return list(topology.roles)
+        """Return all roles that can have the fault."""
+        return Fault.target_roles(self, topology)
 
     def running_targets(self, plan: FaultParams, situation: Situation) -> list[str]:
         """Return the running targets, as ``find_available_targets`` does. PD never stands in for a store."""
-        if set(plan["nodes"]).isdisjoint(situation.topology.pds):
+        if set(plan["nodes"]).isdisjoint((*situation.topology.pds, *situation.topology.tidbs)):
             return self.running_stores(plan, situation)
         return find_available_targets(plan, situation, situation.down)
 
@@ -77,6 +77,7 @@ class DiskLatency(_SlowServer):
     kind = "disk-latency"
     wording = ("period of slow syncs", "periods of slow syncs")
     needs = (DELAY_SYNCS,)
+    fits_tidb = False
     parameters = (Parameter("delay_ms", whole_number(1, 10_000), 10, drawn=DELAY_MS),)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:

@@ -10,26 +10,32 @@ from typing import Any, Final, Literal, get_args
 
 from quorumquake.cluster.api import CLIENTS
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.situation import PD, TIKV, Topology
+from quorumquake.nemesis.situation import PD, TIDB, TIKV, Topology
 
 FaultParams = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
 
 # How a plan chooses its targets. ``isolated`` is a store that a partition cuts off, or else a region's leader. A plan
 # with a role also names nodes. Only a drawn fault hits them, if no node has the role at the moment of injection.
-Aim = Literal["one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated"]
+Aim = Literal[
+    "one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated", "ddl-owner"
+]
 WeightedAims = tuple[tuple[Aim, int], ...]  # each with its weight
 # The aims that need nodes with a certain role, and choose among these.
 ROLE_OF: Final = frozendict({
     **dict.fromkeys(("pds", "pd-leader", "pd-follower"), PD),
     **dict.fromkeys(("stores", "region-leader", "isolated", "most-leaders"), TIKV),
+    **dict.fromkeys(("ddl-owner", "any-tidb"), TIDB),
 })
 AT_REGION: Final = ("region-leader", "isolated")
-AT_ONE_NODE: Final = ("one", "pd-leader", *AT_REGION)
-CHOSEN: Final = ("most-leaders", "pd-follower")  # only scenarios name these; each chooses one of several nodes
-PICKS: Final = ("pd-leader", *AT_REGION, *CHOSEN)  # the entries that pick one node at the moment of injection
+AT_LEADER: Final = ("pd-leader", "ddl-owner", *AT_REGION)
+AT_ONE_NODE: Final = ("one", *AT_LEADER)
+CHOSEN: Final = ("most-leaders", "pd-follower", "any-tidb")  # only scenarios name these; each chooses one of several
+PICKS: Final = (*AT_LEADER, *CHOSEN)  # the entries that pick one node at the moment of injection
 ENTRY_WORDS: Final = frozendict({
     "pd-leader": "the PD leader",
     "pd-follower": "a follower of PD",
+    "ddl-owner": "the DDL owner",
+    "any-tidb": "a TiDB that runs",
     "most-leaders": "the store with most leaders",
     "region-leader": "the leader of key {key}'s region",
     "isolated": "the cut-off store, or the leader of key {key}'s region",
@@ -93,9 +99,10 @@ def _candidates(topology: Topology, on: str) -> tuple[str, ...]:
 def _quorum_groups(topology: Topology) -> list[tuple[str, ...]]:
     """Return the groups of nodes, one per role, of which a fault can target a minority or a majority.
 
-    PD counts only if there is no other role. Roles with one or two nodes count only if there is no larger one.
+    PD counts only if there is no other role, and TiDB never. Roles with one or two nodes count only if there is no
+    larger one.
     """
-    groups = [nodes for role, nodes in topology.roles.items() if role != PD] or [topology.pds]
+    groups = [nodes for role, nodes in topology.below_tidb().roles.items() if role != PD] or [topology.pds]
     return [nodes for nodes in groups if len(nodes) > 2] or groups
 
 
@@ -161,7 +168,7 @@ def describe_targets(plan: FaultParams, *, drawn: bool) -> str:
     """The targets of a plan in words."""
     on, nodes = plan["on"], ", ".join(plan["nodes"])
     words = describe_side(on, plan.get("key", 0))
-    if drawn and on in ("pd-leader", *AT_REGION):
+    if drawn and on in AT_LEADER:
         return f"{words} (else {nodes})"
     if any(entry in ENTRY_WORDS for entry in entries_of(on)):
         return words

@@ -17,6 +17,7 @@ _NAMED: Final = 3  # faults, or nodes of one
 _ROLES: Final = frozendict({
     "region-leader": ", a region's leader,",
     "pd-leader": ", the leader of PD,",
+    "ddl-owner": ", the DDL owner,",
     "pd-follower": ", a follower of PD,",
     "most-leaders": ", the store with most leaders,",
 })

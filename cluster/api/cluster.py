@@ -7,6 +7,7 @@ from typing import Any, Final, Literal, Protocol
 import msgspec
 
 from quorumquake.cluster.api.backups import DISTURB_STORAGE
+from quorumquake.cluster.api.ddl_owner import RESIGN_OWNER
 from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
 from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU
@@ -98,6 +99,7 @@ WHY_UNLISTED: Final = frozendict({
     KEEP_OUTAGES: "it needs a cluster that the run creates: use --cluster sim or --cluster docker",
     DISTURB_STORAGE: "it needs --backups and --cluster docker",
     DELAY_SYNCS: "it needs --cluster sim or --cluster docker",
+    RESIGN_OWNER: "it needs --cluster docker with --tidb",
     LIMIT_CPU: "it needs --cluster docker",
     REPLACE_NODES: "it needs --cluster docker",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",

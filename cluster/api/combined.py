@@ -105,9 +105,10 @@ class CombinedFaults:
             await revive(node)
 
     async def look(self) -> None:
-        """Refresh the known leaders, if one of the combined fault injectors tracks them."""
-        if look := self.find("look"):
-            await look()
+        """Refresh the known leaders, in each of the combined fault injectors that tracks some."""
+        for part in self.parts:
+            if look := getattr(part, "look", None):
+                await look()
 
     def leaders(self) -> Mapping[str, str]:
         """Map ``pd`` and ``region ID`` to the node that leads each; empty if no injector tracks leaders."""
@@ -124,6 +125,10 @@ class CombinedFaults:
     def pd_leader(self) -> str | None:
         """Return the PD member that leads."""
         return ask() if (ask := self.find("pd_leader")) else None
+
+    def ddl_owner(self) -> str | None:
+        """Return the TiDB that carries out schema changes."""
+        return ask() if (ask := self.find("ddl_owner")) else None
 
     def region_leader(self, key: bytes) -> str | None:
         """Return the store that leads the region of ``key``."""

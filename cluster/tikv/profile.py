@@ -1,4 +1,4 @@
-"""How the servers of PD and TiKV start and crash."""
+"""How the servers of PD, TiKV and TiDB start and crash."""
 
 import re
 from collections.abc import Sequence
@@ -13,10 +13,11 @@ _LAST_LINES: Final = 50  # other threads go on logging for a moment
 
 
 class TikvProfile(ServerProfile):
-    """How PD and TiKV servers start and crash, as far as the harness must know."""
+    """How PD, TiKV and TiDB servers start and crash, as far as the harness must know."""
 
     # TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
     # which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
+    # TiDB leaves a panic to Go too. Its [FATAL] is an exit on purpose, as after a start that could not reach PD.
     # A user's own servers may log as JSON, and PD without the caller.
     panic = re.compile(
         r"\[FATAL\].*\[backtrace="
@@ -31,8 +32,8 @@ class TikvProfile(ServerProfile):
         self._meter = meter
 
     def has_served(self, log: Sequence[str]) -> bool:
-        """Return whether the log says "ready to serve", as both TiKV and PD's etcd do after their start."""
-        return any("ready to serve" in line for line in log)
+        """Return whether the log has the words with which TiKV, PD's etcd or TiDB end their start."""
+        return any("ready to serve" in line or "server is running MySQL protocol" in line for line in log)
 
     def gave_up(self, log: Sequence[str]) -> bool:
         """Return whether the end of the log says that the server's start failed.
@@ -44,14 +45,15 @@ class TikvProfile(ServerProfile):
     async def is_up(self, role: str, host_port: str) -> bool:
         """Return whether a server with an open port has completed its start.
 
-        Only PD is asked, because its etcd opens the port earlier. A store always counts as up.
+        Only PD is asked, because its etcd opens the port earlier. A store always counts as up, and TiDB opens its
+        port for SQL only when it has read the schema.
         """
         return role != "pd" or await self._api.is_up(host_port)
 
     async def may_start(self, role: str) -> bool:
-        """Return whether a server may start now: PD always, a store only while PD has a leader.
+        """Return whether a server may start now: PD always, a store or TiDB only while PD has a leader.
 
-        Otherwise TiKV panics with "failed to get timestamp from PD".
+        Otherwise TiKV panics with "failed to get timestamp from PD", and TiDB gives up.
         """
         return role == "pd" or bool(await self._api.leader())
 

@@ -25,6 +25,7 @@ from quorumquake.cluster.hosts.slow_servers import SlowServers
 from quorumquake.cluster.hosts.threads import ServerThreads
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
+from quorumquake.cluster.tidb.owner import TidbOwners
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.faults.damaged_stores import DamagedStores
 from quorumquake.cluster.tikv.faults.failpoints import StoreFailpoints
@@ -92,6 +93,7 @@ class ClusterWithAbilities(ContainerCluster):
         """Return the parts that add faults. A cluster that outlives its run has only those that ``heal`` can undo."""
         handovers = Handovers(self.api, self.servers.name_at)
         parts: list[object] = [self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self), self._slow]
+        parts.insert(0, TidbOwners(self.servers, self.access))
         if self._origin != "for a run":
             return parts
         return [

@@ -32,6 +32,7 @@ from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.statistics.measures import harness_limit, measure, measure_writes
 from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.faults import has_tabled_outage
 from quorumquake.reports.words.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.words.run_facts import planted_bug, run_facts
 from quorumquake.reports.words.verdicts import first_finding, headline, incident_summary, incident_words, summary
@@ -115,7 +116,13 @@ class RunTrial(Trial):
             findings=findings_of(results),
             reported=reported_findings(results) or msgspec.UNSET,
             warnings=list(warnings_of(results)) or msgspec.UNSET,
-            effort=Effort(seen.ok, seen.served_share, versions, named_bugs_line(builds_of(finished.folder))),
+            effort=Effort(
+                seen.ok,
+                seen.served_share,
+                versions,
+                named_bugs_line(builds_of(finished.folder)),
+                has_tabled_outage(results),
+            ),
             crowding=results.crowding,
             planted=planted_bug(self.spec.bug, self.spec.workload_options) or msgspec.UNSET,
         )

@@ -21,7 +21,7 @@ WRONG_DATA: Final = "wrong data"
 # The checkers whose anomalies are not about the data that TiKV gave to the clients.
 _OF_OTHER_MATTERS: Final = frozenset(
     ("client-anomaly", "client-errors", "client-library", "settling", "progress", "upgrade", "recovery", "placement",
-     "tikv-backups", "takeover")
+     "tikv-backups", "takeover", "panics")
 )  # fmt: skip
 _SUMMARY: Final = 1_000  # characters
 _BACKTRACE: Final = re.compile(r" \[backtrace=.*?(?= \[location=|$)")

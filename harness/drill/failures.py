@@ -30,7 +30,7 @@ from quorumquake.nemesis.registry import ALL, FAULTS, is_own, names_of, why_no_f
 from quorumquake.nemesis.scenario_notes import scenario_notes
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, describe_fault
 from quorumquake.nemesis.sides import has_sides
-from quorumquake.nemesis.situation import PD, TIKV, Topology
+from quorumquake.nemesis.situation import PD, TIDB, TIKV, Topology
 from quorumquake.nemesis.steps import in_order, longest_ns
 from quorumquake.nemesis.targets import role_of
 lazy from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
@@ -59,15 +59,18 @@ def chosen_rows(options: RunOptions) -> list[WrittenRow]:
     """
     names, of_files = RowOptions.read(options).drill or (), {row.name: row for row in RowOptions.read(options).rows}
     require_names("failure", names, [ALL, *FAILURES, *of_files])
-    wanted = {*names, *(default_rows() if ALL in names else ())} - {*of_files, UPGRADE}
+    wanted = {
+        *names,
+        *(default_rows(with_tidb=bool(options.docker and options.docker.tidb)) if ALL in names else ()),
+    } - {*of_files, UPGRADE}
     own = [own_row(name) if name in OWN_ROWS else _without_steps(name) for name in FAILURES if name in wanted]
     has_upgrade = UPGRADE in names or len(options.releases) > 1
     return [*own, *RowOptions.read(options).rows, *([_without_steps(UPGRADE)] if has_upgrade else [])]
 
 
-def default_rows() -> list[str]:
+def default_rows(*, with_tidb: bool = False) -> list[str]:
     """Return the names of the rows that ``all`` stands for."""
-    return [name for name in OWN_ROWS if name not in _ONLY_BY_NAME]
+    return [name for name in OWN_ROWS if name not in _ONLY_BY_NAME and (with_tidb or not name.startswith(TIDB))]
 
 
 def _without_steps(name: str) -> WrittenRow:
@@ -188,6 +191,8 @@ def _why_ruled_out(scenario: WrittenRow, cluster: Cluster, topology: Topology) -
     facilities = facilities_of(cluster)
     if scenario.name == UPGRADE:
         return "" if facilities.upgrades else "it needs --cluster docker and --upgrade-to"
+    if TIDB in _roles_that_fail_over(scenario.faults) and len(topology.tidbs) < 2:
+        return "it needs two TiDB servers, so that the clients can move on: use --cluster docker with --tidb 2"
     if hosts := facilities.hosts:
         return next(filter(None, (_why_not_on_hosts(fault, hosts, topology) for fault in scenario.faults)), "")
     if any(fault.kind == ZoneLoss.kind for fault in scenario.faults) and not topology.zones:

@@ -39,6 +39,7 @@ class Majorities:
         members: the members of PD.
         catch_up_of: begins to follow a repaired node; returns None if that node reveals no replica.
         sites: those of DR Auto-Sync, if the run has made the cluster with it.
+        tidbs: the TiDB servers through which the clients send their work, if any.
 
     Attributes:
         forced: the times without a majority, or without a way from the clients to it.
@@ -53,7 +54,9 @@ class Majorities:
         catch_up_of: Callable[[str], CatchUp | None],
         *,
         sites: Sites | None,
+        tidbs: Sequence[str] = (),
     ) -> None:
+        self._tidbs = tidbs
         self._nemesis = nemesis
         self._watch = watch
         self._clock = clock
@@ -82,7 +85,7 @@ class Majorities:
                 stopped = without_writes(faults)
                 of_sites = self._why_no_second_site(effects, stopped, now)
                 why = self._why_no_majority(effects, stopped) or self._why_unreachable(effects, stopped) or of_sites
-                if why:
+                if why := why or why_no_tidb(self._tidbs, effects, self._members, self._watch.regions):
                     since, _, why = self.forced.pop() if was_forced else (now, now, why)
                     self.forced.append(Forced(since, now + _POLL_NS, why))
                 was_forced = bool(why)
@@ -140,6 +143,22 @@ class Majorities:
 def raft_groups(members: Sequence[str], regions: Sequence[SeenRegion]) -> dict[int, Sequence[str]]:
     """Return the voters of PD and of each region."""
     return {PD_GROUP: members} | {region.id: region.voters for region in regions}
+
+
+def why_no_tidb(
+    tidbs: Sequence[str], effects: Sequence[Effect], members: Sequence[str], regions: Sequence[SeenRegion]
+) -> str:
+    """Return a reason if each TiDB is down, or is cut off from the clients or from the majority of a Raft group."""
+    unreached = {node for effect in effects for node in _cut_from_clients(effect)}
+
+    def can_serve(tidb: str) -> bool:
+        return tidb not in unreached and all(
+            2 * sum(has_majority((tidb, voter), effects, set()) for voter in voters) > len(voters)
+            for voters in raft_groups(members, regions).values()
+            if voters
+        )
+
+    return "left no TiDB that could serve" if tidbs and not any(map(can_serve, tidbs)) else ""
 
 
 def without_writes(faults: Sequence[ActiveFault]) -> set[str]:

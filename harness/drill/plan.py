@@ -121,7 +121,8 @@ def _names_of_rows(options: Mapping[str, Any], files: Sequence[WrittenRow], limi
     own, of_files = options.get("only", () if files else (ALL,)), [row.name for row in files]
     if not own and not files:
         raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
-    if twice := [name for name in of_files if name in own or (ALL in own and name in default_rows())]:
+    usual = default_rows(with_tidb=bool(options.get("tidb"))) if ALL in own else ()
+    if twice := [name for name in of_files if name in own or name in usual]:
         raise UsageError(f"two rows would have the name {twice[0]}: rename its file, or leave it out of `only`")
     require_names("failure", own, [*FAILURES, ALL, ALL_DISASTERS])
     for limit in limits:

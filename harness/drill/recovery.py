@@ -69,8 +69,10 @@ class Recovery:
         """Yield a list that grows during the block: the times in which faults leave the cluster no way to serve."""
         run = self._run
         assert run.nemesis is not None
-        sites = facilities_of(run.cluster).sites
-        majorities = Majorities(run.nemesis, self._watch, self._clock, self._members, self._catch_up_of, sites=sites)
+        sites, tidbs = facilities_of(run.cluster).sites, list(facilities_of(run.cluster).tidb_addresses)
+        majorities = Majorities(
+            run.nemesis, self._watch, self._clock, self._members, self._catch_up_of, sites=sites, tidbs=tidbs
+        )
         async with asyncio.TaskGroup() as group:
             following = group.create_task(majorities.follow())
             yield majorities.forced

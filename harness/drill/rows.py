@@ -176,6 +176,8 @@ class Rows:
             case "pd-follower":
                 followers = [node for node in self._topology.pds if node != self._watch.last_pd_leader]
                 return sorted(followers, key=lambda node: node in forbidden)[:1]
+            case "any-tidb":
+                return sorted(self._topology.tidbs, key=lambda node: node in forbidden)[:1]
             case "most-leaders":  # a store that leads nothing would show no failover
                 led = self._watch.regions_led()
                 leaders = [node for node in self._topology.stores if led[node]]

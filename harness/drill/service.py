@@ -2,16 +2,18 @@
 
 import math
 from collections import Counter, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.drill.attempts import NamesAccounts
+from quorumquake.checkers.outages.detector import SHORTEST
 from quorumquake.cluster.api.drill import SeenRegion
 from quorumquake.harness.core.op import DUE, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 
 WINDOW_NS: Final = 10 * SECOND  # as long as a heartbeat of a store, so PD's view is then newer than the repair
 _NEAR: Final = 0.8
+_BUSY: Final = 10  # successes of a region in the window, with which the next one comes at once
 _DEVIATIONS: Final = 2  # the accounts are drawn at random, so the count of a region scatters
 
 
@@ -29,6 +31,8 @@ class ServiceLevel:
 
     def __init__(self) -> None:
         self._recent: deque[Payment] = deque()
+        self._troubled: dict[int, int] = {}  # by account: when its last failed or blocked payment ended
+        self._served: dict[int, int] = {}  # by account: when its last success was due
         self._usual: Counter[int] = Counter()
         self._baseline_ns = WINDOW_NS
 
@@ -40,6 +44,10 @@ class ServiceLevel:
     def note(self, payment: Payment) -> None:
         """Count a payment."""
         self._recent.append(payment)
+        if not payment.is_ok or payment.ended - payment.due >= SHORTEST:
+            self._troubled |= dict.fromkeys(payment.accounts, payment.ended)
+        if payment.is_ok:
+            self._served |= dict.fromkeys(payment.accounts, payment.due)
         while self._recent[0].ended < payment.ended - WINDOW_NS:
             self._recent.popleft()
 
@@ -65,8 +73,18 @@ class ServiceLevel:
 
         if short := next((region for region in regions if is_short(region.keys)), None):
             return f"fewer payments succeed in region {short.id} than in the baseline"
+        # At a low rate, a row could end before any payment has shown that a region's outage is over.
+        for region in regions:
+            if _sum_of(ok, region.keys) < _BUSY and _last(self._troubled, region.keys) > _last(
+                self._served, region.keys
+            ):
+                return f"no payment has shown yet that region {region.id} serves again"
         is_low = bool(regions) and is_short(range(regions[-1].keys.stop))
         return "fewer payments succeed than in the baseline" if is_low else ""
+
+
+def _last(times: Mapping[int, int], accounts: range) -> int:
+    return max((time for account, time in times.items() if account in accounts), default=0)
 
 
 def _sum_of(counts: Counter[int], accounts: range) -> int:

@@ -14,6 +14,7 @@ from quorumquake.harness.records.drill.disasters import DISASTER, SITE_LINK
 
 RAFT: Final = "raft"
 OUTAGE: Final = "outage"
+DDL_OWNER: Final = "ddl-owner"
 
 
 _CUT_OFF: Final = "{nodes} {was} cut off {when}"
@@ -189,6 +190,9 @@ TABLE: Final = (
     NemesisRow("cpu-starve", "a server gets only a small share of a core", [
         KindRow("cpu-starve", "slow_stores", "{nodes} {was} starved of CPU {when}", excuses=_HANGS),
     ], is_explored=False),
+    NemesisRow(DDL_OWNER, "the TiDB that carries out schema changes resigns; needs --tidb", [
+        KindRow("owner-resign", "tidb_faults", "{nodes} resigned as the DDL owner {when}", spares_servers=True),
+    ], is_explored=False),  # only a search with TiDB has an owner
 )  # fmt: skip
 
 _NEMESES: Final = frozendict({row.name: row for row in TABLE})

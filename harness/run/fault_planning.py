@@ -39,6 +39,7 @@ from quorumquake.nemesis.schedule import (
 from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.step_checks import require_listed_nodes
+from quorumquake.nemesis.tidb_schedule import draw_tidb_faults
 from quorumquake.nemesis.waits import require_visible
 from quorumquake.workloads.parts.client import Keyspace
 
@@ -95,6 +96,7 @@ def _draw_faults(
     elections: ElectionTimes | None,
 ) -> Schedule:
     streams = Streams(options.seed).below("nemesis")
+    calm_end_ns = short_run_calm_ns(limit_ns) if choice.left_out else 0
     schedule = draw_schedule(
         kinds,
         topology,
@@ -103,12 +105,16 @@ def _draw_faults(
         limit_ns=limit_ns,
         calm_start=options.simulated,
         elections=elections,
-        calm_end_ns=short_run_calm_ns(limit_ns) if choice.left_out else 0,
+        calm_end_ns=calm_end_ns,
         opening=opening_of(choice),
     )
     if RAFT in choice.added:
         schedule = thinned(schedule, streams("thinned"))
     schedule = tightened(schedule, opening_of(choice)) if choice.left_out else schedule
+    if topology.tidbs:
+        until_ns = limit_ns - calm_end_ns
+        of_tidb = draw_tidb_faults(kinds, topology, streams, interval_ns=options.interval_ns, until_ns=until_ns)
+        schedule = Schedule.of([*schedule.faults, *of_tidb], limit_ns)
     return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
 
 

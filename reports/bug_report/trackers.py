@@ -10,6 +10,7 @@ from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.stalls.checker import NAME as PROGRESS
 from quorumquake.checkers.stalls.takeovers import NAME as TAKEOVER
+from quorumquake.checkers.tidb.panics import PANICS
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
@@ -29,6 +30,13 @@ PD_HEADINGS: Final[Headings] = (
     ("expected", "What did you expect to see?"),
     ("happened", "What did you see instead?"),
     ("versions", "What version of PD are you using (`pd-server -V`)?"),
+    ("machine", ""),
+)
+TIDB_HEADINGS: Final[Headings] = (
+    ("steps", "1. Minimal reproduce step (Required)"),
+    ("expected", "2. What did you expect to see? (Required)"),
+    ("happened", "3. What did you see instead (Required)"),
+    ("versions", "4. What is your TiDB version? (Required)"),
     ("machine", ""),
 )
 LIBRARY_HEADINGS: Final[Headings] = (
@@ -71,6 +79,7 @@ class Tracker(NamedTuple):
 
 TIKV: Final = Tracker("TiKV", "tikv/tikv", TIKV_HEADINGS)
 PD: Final = Tracker("PD", "tikv/pd", PD_HEADINGS)
+TIDB: Final = Tracker("TiDB", "pingcap/tidb", TIDB_HEADINGS)
 
 
 def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Mapping[str, Any]) -> Tracker:
@@ -82,7 +91,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     if failing_option(anomaly.name):  # an advisory finding may be in no verdict
         return TIKV._replace(doubt="the client library") if broken and broken.may_be_of_library else TIKV
     verdict = next(verdict for verdict in results.verdicts if anomaly in verdict.anomalies)
-    if verdict.checker == SERVERS:
+    if verdict.checker in (SERVERS, PANICS):
         return server_tracker(anomaly.about.node, description)
     # With other libraries than tikv-client, the servers may have lost the missing part of a commit.
     if verdict.checker in CLIENT_CHECKERS and (verdict.checker != CLIENT_ANOMALY or library == "tikv-client"):
@@ -105,6 +114,8 @@ def library_tracker(library: str) -> Tracker:
 
 def server_tracker(node: str, description: Mapping[str, Any]) -> Tracker:
     """Return the tracker of a server's program. A hosts file can give a node any name, so its address counts first."""
+    if re.fullmatch(r"tidb\d+", node):
+        return TIDB
     tables = [description.get(name) for name in ("nodes", "advertised")]
     names = [node, *(table.get(node) for table in tables if isinstance(table, dict))]
     stores = description.get("stores")

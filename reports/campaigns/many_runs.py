@@ -89,11 +89,12 @@ def effort_facts(outcomes: Iterable[RunOutcome]) -> dict[str, str]:
         return {}
     done = [effort.ok for effort in efforts]
     shares = [effort.served_share for effort in efforts if effort.served_share is not None]
+    in_part = any(effort.served_in_part for effort in efforts)
     worst = " in the worst run" if len(shares) > 1 and min(shares) < 1 else ""
     texts = {
         "versions": "; ".join(dict.fromkeys(effort.versions for effort in efforts if effort.versions)),
         "operations": f"{sum(done):,} ok" + (f"; {min(done):,} in the run with the fewest" if len(done) > 1 else ""),
-        "served": served_words(min(shares)) + worst if shares else "",
+        "served": served_words(min(shares), in_part=in_part) + worst if shares else "",
     }
     return {name: text for name, text in texts.items() if text}
 

@@ -175,6 +175,7 @@ def _figures(run: RunOutcome) -> list[str]:
     if not run.effort:
         return []
     served = "-" if run.effort.served_share is None else served_words(run.effort.served_share)
+    served = "in part" if run.effort.served_in_part else served
     return [f"{run.effort.ok:,}", served, f"{sum(run.faults.values()):,}"]
 
 

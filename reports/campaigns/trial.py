@@ -46,12 +46,14 @@ class Effort(msgspec.Struct, frozen=True):
         served_share: the share of the time without outages; None if no time passed.
         versions: the versions that the servers reported; empty if they are simulated.
         known_bugs: how many known bugs these versions have, as a line; empty unless the servers are PD and TiKV.
+        served_in_part: whether the table of a drill shows an outage of writes, which ``served_share`` may lack.
     """
 
     ok: int
     served_share: float | None
     versions: str = ""
     known_bugs: str = ""
+    served_in_part: bool = False
 
 
 class RunOutcome(msgspec.Struct):

@@ -22,7 +22,13 @@ from quorumquake.reports.stalls.words import probe_sentences
 from quorumquake.reports.statistics.overview import Overview
 from quorumquake.reports.table.section import Selects
 from quorumquake.reports.upgrade.words import steps_in, upgrade_words
-from quorumquake.reports.words.faults import has_other_length, outage_faults, untabled_outage, write_outage_words
+from quorumquake.reports.words.faults import (
+    has_other_length,
+    has_tabled_outage,
+    outage_faults,
+    untabled_outage,
+    write_outage_words,
+)
 from quorumquake.reports.words.model_table import boundary, boundary_words, promised, read_levels, scope_words
 from quorumquake.reports.words.reach import event_count, unseen_words
 from quorumquake.reports.words.run_facts import tested_build
@@ -74,7 +80,8 @@ def service_facts(results: Results, seen: Overview) -> Iterator[Fact]:
         yield Fact("writes", f"the longest outage took {words}")
     if seen.served_share is not None:
         of_reads = Text("reads count too" if words else "", is_aside=True, level=Level.PAGE)
-        yield Fact("served", [served_words(seen.served_share), of_reads], is_optional=True)
+        served = served_words(seen.served_share, in_part=has_tabled_outage(results))
+        yield Fact("served", [served, of_reads], is_optional=True)
     if (outage := seen.longest_outage) is not None and seen.outages:
         is_told = has_other_length(outage, results)
         words = f"no operation succeeded for {'a time' if is_told else duration(outage.length)}"

@@ -8,7 +8,7 @@ the line before it. Where times run backwards, lines may be missed.
 import datetime as dt
 import os
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 from urllib.parse import quote
@@ -74,6 +74,18 @@ class NodeLogs:
         # The folder may come from someone else: a link must not pull other files of this machine into the report.
         files = {path.stem: path for path in paths if path.is_file() and not path.is_symlink()}
         return NodeLogs(dict(list(files.items())[:_NODES]), origin.epoch_ns) if files else None
+
+    @property
+    def nodes(self) -> list[str]:
+        """The nodes that have a log."""
+        return list(self._files)
+
+    def all_with(self, node: str, word: bytes) -> Iterator[tuple[int, str]]:
+        """Read a node's whole log, and yield the time and the text of each line with this word. Raises OSError."""
+        with open_regular(self._files[node]) as file:
+            for time, text in (_split(line) for line in iter(lambda: file.readline(_SIDE), b"") if word in line):
+                if time is not None:
+                    yield time - self._epoch_ns, text
 
     def links(self, page: Path) -> dict[str, str]:
         """Return the address of each node's log, for the page with this path."""

@@ -15,7 +15,7 @@ from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
 from quorumquake.harness.records.costs import costs_of
-from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.records.drill.table import Down, table_of
 from quorumquake.harness.records.results import Results
 
 _LIMIT: Final = 200  # characters of a plan
@@ -70,10 +70,20 @@ def untabled_outage(results: Results) -> WriteOutage | None:
 
     That table counts from the fault and gives bounds, so a second figure would only seem to contradict it.
     """
-    outage, table, costs = write_outage_in(results), table_of(results), costs_of(results)
+    outage = write_outage_in(results)
+    lengths = [down.seconds.most * SECOND for down in _tabled_downs(results)]
+    return None if outage and any(outage.length <= length + NOTABLE_NS for length in lengths) else outage
+
+
+def has_tabled_outage(results: Results) -> bool:
+    """Whether the table of a drill or a lab shows an outage of writes."""
+    return any(down.state != "none" for down in _tabled_downs(results))
+
+
+def _tabled_downs(results: Results) -> list[Down]:
+    table, costs = table_of(results), costs_of(results)
     rows = [*(table.rows if table else ()), *(group.row for group in (costs.groups if costs else ()))]
-    downs = [row.down.seconds.most * SECOND for row in rows if row.down]
-    return None if outage and any(outage.length <= down + NOTABLE_NS for down in downs) else outage
+    return [row.down for row in rows if row.down]
 
 
 def has_other_length(outage: Outage, results: Results) -> bool:

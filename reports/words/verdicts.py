@@ -289,8 +289,13 @@ def request_counts(results: Results) -> str:
     return words and f"faults by kind of request: {words}"
 
 
-def served_words(share: float) -> str:
-    """Format a share as ``62% of the time``, rounded down, so that an outage never counts as 100%."""
+def served_words(share: float, *, in_part: bool = False) -> str:
+    """Format a share as ``62% of the time``, rounded down, so that an outage never counts as 100%.
+
+    Any success counts as service. ``in_part`` says that writes to some regions were down nevertheless.
+    """
+    if in_part:
+        return f"some operations {served_words(share)}, but writes had an outage"
     return f"{int(100 * share)}% of the time" if share < 1 else "all the time"
 
 

@@ -98,7 +98,7 @@ def test_a_nemesis_requested_by_name_must_be_available():
 
 def test_every_kind_belongs_to_one_nemesis_and_needs_only_what_a_cluster_can_offer():
     assert sorted(kind for nemesis in NEMESES.values() for kind in nemesis.kinds) == sorted(FAULTS)
-    servers = DockerOptions(pd=3, kv=3, pd_image="pd", kv_image="kv", version="v8.5.4", subnet="198.18.0.0/24")
+    servers = DockerOptions(pd=3, kv=3, tidb=1, pd_image="pd", kv_image="kv", version="v8.5.4", subnet="198.18.0.0/24")
     offered = AssumedDockerCluster(servers, CLIENT_GO, ()).capabilities()
     assert {need for fault in FAULTS.values() for need in fault.needs} <= {*offered, *OF_CLIENTS}
 

@@ -96,6 +96,8 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
         for role in () if self.majority else dict.fromkeys(self.nodes[name].role for name in names):
             peers = [name for name, node in self.nodes.items() if node.role == role]
             hit = [name for name in peers if name in names]
+            if role == "tidb" and len(hit) < len(peers):  # any one of them can serve alone
+                continue
             if 2 * len(hit) >= len(peers):
                 share = f"{len(hit)} of the {len(peers)} nodes" if len(peers) > 1 else "the only node"
                 return f"it would hit {share} with the role {role}, {self.NEEDS_MAJORITY}"

@@ -5,5 +5,8 @@ from typing import Final
 from quorumquake.harness.config.capabilities.declaration import Declaration
 
 DECLARATION: Final = Declaration(
-    features=("harness.tidb.servers:WithTidb",),
+    features=(
+        "harness.tidb.panics:Panics",
+        "harness.tidb.servers:WithTidb",
+    ),
 )

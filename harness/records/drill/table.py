@@ -25,6 +25,8 @@ FAILURES: Final = frozendict({
     "pd-dies": "PD's leader dies",
     "pd-cut-off": "PD's leader is cut off",
     "pd-disk-hangs": "The disk of PD's leader hangs",
+    "tidb-dies": "A TiDB dies",
+    "tidb-cut-off": "A TiDB is cut off",
     "rolling-restart": "All servers restart in turn",
     "graceful-restart": "All servers hand over and restart in turn",
     "zone-lost": "A zone is lost",

@@ -7,7 +7,11 @@ const ROOMY = 12; // servers; more get small tiles, and so do fewer if the pictu
 const MOST_LINES = 8; // of one fault; with more, only the tiles show its ends
 
 /** @type {Record<string, {target: string, title: string} | undefined>} */
-export const ROLES = { pd: { target: "pds", title: "All PD" }, kv: { target: "stores", title: "All stores" } };
+export const ROLES = {
+  pd: { target: "pds", title: "All PD" },
+  kv: { target: "stores", title: "All stores" },
+  tidb: { target: "tidb", title: "All TiDB" },
+};
 
 /**
  * Show the cluster. In a lab, whatever can be a target is a button.

@@ -8,6 +8,7 @@ const COMMON = ["kill", "pause", "stop", "partition", "delay", "network", "disk-
 const CHOSEN_BY_STATE = [
   ["most-leaders", "the store with most leaders", "kv"],
   ["pd-leader", "the leader of PD", "pd"],
+  ["ddl-owner", "the DDL owner", "tidb"],
   ["minority", "a minority of the stores", "kv"],
   ["majority", "a majority of the stores", "kv"],
 ];

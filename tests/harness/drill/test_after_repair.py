@@ -7,12 +7,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.drill import recovery
 from quorumquake.harness.drill.compare import comparison_of
 from quorumquake.harness.drill.folder import read_drill
 from quorumquake.harness.drill.returning_leaders import ReturningLeaders
 from quorumquake.harness.records.drill.entries import Ended
+from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import run
 from quorumquake.reports.drill.summary import figure_of
 from tests.harness.drill.cases import curve, drill, repeat, row
 from tests.harness.drill.test_rows import drilled, plan_of
@@ -78,3 +82,13 @@ def test_a_row_waits_for_leaders_that_do_not_return_and_records_that(monkeypatch
     [ended], [fault] = run.of(Ended), run.faults
     assert (ended.leaderless, ended.why_unsettled) == (["gone"], "")
     assert 30 <= (ended.time - fault.end_ns) / SECOND < 33
+
+
+@pytest.mark.long
+def test_a_row_with_rare_payments_waits_until_each_region_has_served_again(tmp_path):
+    spec = make_spec("payments", drill="store-dies", failure_time=3, payments=3, seed=1, out=str(tmp_path))
+    finished = run(plan_run(spec), Watcher())
+    (measured,) = table_of(finished.results).rows
+    assert measured.down.state == "until-repair"
+    # Other regions served meanwhile, and the page must not make that "all the time".
+    assert "but writes had an outage" in finished.folder.report.read_text()

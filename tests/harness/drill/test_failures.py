@@ -67,7 +67,8 @@ def test_the_default_drill_on_nine_stores_takes_at_most_half_an_hour(monkeypatch
 def test_each_of_our_rows_is_a_file_with_the_title_of_stored_drills():
     titles = {name: title for name, title in FAILURES.items() if name not in ("upgrade", *DISASTERS)}
     assert {name: own_row(name).title for name in OWN_ROWS} == titles
-    assert OWN_ROWS.keys() - default_rows() == {"graceful-restart"}
+    assert OWN_ROWS.keys() - default_rows() == {"graceful-restart", "tidb-dies", "tidb-cut-off"}
+    assert OWN_ROWS.keys() - default_rows(with_tidb=True) == {"graceful-restart"}
 
 
 def test_rows_that_cannot_run_say_why(monkeypatch):
@@ -131,3 +132,11 @@ def test_refusals(options, error, words):
 def test_a_drill_needs_payments():
     with pytest.raises(UsageError, match="payments"):
         plan_run(make_spec("bank", drill="all"))
+
+
+def test_the_rows_of_tidb_need_a_second_server_and_are_usual_only_with_tidb():
+    assert not {"tidb-dies", "tidb-cut-off"} & reasons(planned(**DOCKER)).keys()
+    assert [reasons(planned(tidb=2, **DOCKER))[name] for name in ("tidb-dies", "tidb-cut-off")] == ["", ""]
+    for options in ({}, DOCKER, {"tidb": 1, **DOCKER}):
+        with pytest.raises(UsageError, match="--tidb 2"):
+            planned(drill="tidb-dies", **options)

@@ -15,6 +15,7 @@ from quorumquake.nemesis.effects import Dead, Severed
 from quorumquake.nemesis.effects.links import lost_by_clients
 
 STORES, MEMBERS = ("kv1", "kv2", "kv3"), ("pd1", "pd2", "pd3")
+TIDBS = ("tidb1", "tidb2")
 END = 45
 
 
@@ -34,7 +35,7 @@ def unreachable(node):
     return ActiveFault(1, "partition", [node], [lost_by_clients([node])])
 
 
-def forced(faults, whole_at=0, behind_at=0, sites=None):
+def forced(faults, whole_at=0, behind_at=0, sites=None, tidbs=()):
     """Each fault comes with its start and its end. A repaired node has caught up at ``whole_at``."""
     time = SimpleNamespace(ns=0)
 
@@ -55,7 +56,9 @@ def forced(faults, whole_at=0, behind_at=0, sites=None):
         whole=(0, 0), behind_at=behind_at * SECOND, has_caught_up=lambda *_: time.ns >= whole_at * SECOND
     )
     clock = SimpleNamespace(now=lambda: time.ns, sleep_until=sleep_until)
-    majorities = Majorities(SimpleNamespace(in_force=in_force), watch, clock, MEMBERS, lambda _: catch_up, sites=sites)
+    majorities = Majorities(
+        SimpleNamespace(in_force=in_force), watch, clock, MEMBERS, lambda _: catch_up, sites=sites, tidbs=tidbs
+    )
     with pytest.raises(ExceptionGroup) as ended:
         asyncio.run(majorities.follow())
     assert ended.group_contains(Ended)
@@ -67,6 +70,12 @@ def forced(faults, whole_at=0, behind_at=0, sites=None):
     [
         ([(dead("kv1", "pd1"), 1, 9)], {}, []),
         ([(dead("pd2", "pd3"), 1, 9)], {}, [(1, 9)]),
+        ([(dead("tidb1", "kv1"), 1, 9), (cut("tidb2", "pd1"), 2, 4)], {"tidbs": TIDBS}, []),
+        (
+            [(dead("tidb1"), 1, 9), (cut("tidb2", *STORES), 2, 4), (dead("tidb2"), 7, 12)],
+            {"tidbs": TIDBS},
+            [(2, 4), (7, 9)],
+        ),
         ([(dead("kv1"), 1, 9), (cut("kv2", "kv3"), 3, 5), (dead("kv2"), 7, 12)], {}, [(3, 5), (7, 9)]),
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 20)], {"whole_at": 4}, []),
         ([(dead("kv1"), 1, 3), (dead("kv2"), 5, 20)], {"whole_at": 8}, [(5, 8)]),
