@@ -51,14 +51,36 @@ plugins:
 nav:
   - README.md
   - Overview: repository/README.md
+  - install.md
   - tutorial.md
-  - Test a release: [docker.md, topology.md, gate.md, compare.md, search.md]
-  - Cause your own failures: [drills.md, scenarios.md, lab.md]
+  - Test a release:
+      - docker.md
+      - deep-runs.md
+      - topology.md
+      - zones.md
+      - guarantees.md
+      - upgrade.md
+      - backups.md
+      - long-runs.md
+      - gate.md
+      - ci.md
+      - compare.md
+  - Measure what a failure costs: [drills.md, lab.md, scenarios.md, own-failures.md, compare-settings.md, disasters.md]
+  - Search for bugs: [search.md, fuzz.md, past-bugs.md, own-build.md]
   - Test your cluster: [own-cluster.md, kubernetes.md]
-  - After a failure: [invalid-run.md, known.md]
-  - Test your code: [write-a-workload.md, clients.md, other-systems.md]
-  - Trust a result: [verdicts.md, checks.md, results.md, findings.md]
-  - Look up: [commands.md, workloads.md, faults.md, anomalies.md, planted-bugs.md, formats.md, glossary.md]
+  - Test your code:
+      - write-a-workload.md
+      - clients.md
+      - write-a-driver.md
+      - sql-databases.md
+      - http-services.md
+      - own-tests.md
+      - other-histories.md
+  - After a run: [invalid-run.md, report-a-bug.md, known.md, exit-code-4.md, clean-up.md]
+  - Trust a result: [verdicts.md, checks.md, measures.md, results.md, findings.md]
+  - Look up: [commands.md, faults.md, workloads.md, anomalies.md, planted-bugs.md, glossary.md]
+  - Files: [scenario-reference.md, gate-files.md, settings.md, hosts-files.md, formats.md]
+  - Details: [machines.md, drill-reference.md, fuzz-reference.md, other-systems.md, driver-protocol.md]
   - Python: [python.md] # the hook adds a page for each row of "All names"
-  - Upgrade: [compatibility.md, repository/CHANGELOG.md]
+  - A new quorumquake: [compatibility.md, repository/CHANGELOG.md]
   - Development: [repository/ARCHITECTURE.md, repository/CONTRIBUTING.md]

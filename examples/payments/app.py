@@ -3,7 +3,7 @@
     uvicorn examples.payments.app:app
 
 It connects to the cluster at ``PD`` (pd://127.0.0.1:2379) with the client library ``TIKV_CLIENT`` (client-go, if it can
-be used). The same code runs in the simulation of quorumquake, see docs/other-systems.md#http-services.
+be used). The same code runs in the simulation of quorumquake, see docs/http-services.md.
 """
 
 import asyncio

@@ -20,7 +20,7 @@ class LibraryFacts(msgspec.Struct, frozen=True):
         name: the library's name, as its driver reports it.
         version: its version.
         commit: the commit of the user's checkout; empty without one.
-        can: the driver's abilities, in the words of docs/clients.md#the-driver-protocol.
+        can: the driver's abilities, in the words of docs/driver-protocol.md.
         has_relay: whether a tap watches what the library sends. Stored specs have this name.
         has_own_faults: whether the driver is our Go program, which disturbs its own requests and commits.
     """

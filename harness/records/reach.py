@@ -1,6 +1,6 @@
 """What a run reached: the counts of server events in which bugs often hide, such as splits and elections.
 
-docs/search.md#what-a-run-reached lists the events.
+docs/verdicts.md#what-a-run-reached lists the events.
 """
 
 from collections.abc import Iterable, Mapping

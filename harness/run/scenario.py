@@ -1,7 +1,7 @@
 """Scenarios: a run as a TOML file that people read and edit.
 
 The options of the run come first, as in ``quorumquake.toml``. The operations follow, unless the workload draws them.
-Then come the faults. docs/scenarios.md describes the file.
+Then come the faults. docs/scenario-reference.md describes the file.
 """
 
 import dataclasses

@@ -1,1 +1,1 @@
-"""``quorumquake test-driver``: tests a driver against docs/clients.md#the-driver-protocol, and demands nothing more."""
+"""``quorumquake test-driver``: tests a driver against docs/driver-protocol.md, and demands nothing more."""

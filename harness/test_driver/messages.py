@@ -1,4 +1,4 @@
-"""Checks the format of replies, and prints messages in the notation of docs/clients.md#the-driver-protocol."""
+"""Checks the format of replies, and prints messages in the notation of docs/driver-protocol.md."""
 
 import json
 from typing import Any, Final, cast

@@ -253,10 +253,27 @@ FORMER_ANCHORS = {
 }
 
 
+def finding_link(finding: ShippedFinding) -> str:
+    return f"[{finding.title}](findings/{finding.id}.md)"
+
+
+def command_of(finding: ShippedFinding) -> str:
+    """Return the command on a finding's page, without the options that name our build."""
+    page = re.sub(r" \\\n +", " ", (DOCS / f"findings/{finding.id}.md").read_text(encoding="utf-8"))
+    if "No command" in page:
+        return "none; its page says how we met it"
+    if "quorumquake-standin/" in page:
+        return "it needs our mock of TiKV; see its page"
+    commands = re.findall(r"^    quorumquake ((?:run|fuzz) .+)", page, re.MULTILINE)
+    if not commands:
+        return "a short program on its page"
+    return code([re.sub(r" --(?:pd-image|kv-image|version) \S+", "", commands[0])])
+
+
 def finding_row(finding: ShippedFinding) -> tuple[str, ...]:
     anchors = "".join(f'<a id="{name}"></a>' for name in (finding.section, FORMER_ANCHORS.get(finding.id)) if name)
     state = fix_words(finding.fixed_in, finding.fixed_on) or "no fix known"
-    return f"{anchors}[{finding.title}](findings/{finding.id}.md)", finding.harm, state, under_only_new(finding)
+    return anchors + finding_link(finding), finding.harm, state, command_of(finding)
 
 
 def findings() -> str:
@@ -264,8 +281,13 @@ def findings() -> str:
     seen = [each for each in shipped_findings().values() if each.seen]
     seen.sort(key=lambda each: get_args(Harm).index(each.harm))
     rows = {owner: [finding_row(each) for each in seen if each.component == owner] for owner in get_args(Component)}
-    head = ("finding", "harm", "state", "`--only-new`")
+    head = ("finding", "harm", "state", "command")
     return "\n".join(f"## In {owner}\n\n{table(head, own)}" for owner, own in rows.items() if own)
+
+
+def only_new() -> str:
+    seen = [each for each in shipped_findings().values() if each.seen]
+    return table(("finding", "`--only-new`"), [(finding_link(each), under_only_new(each)) for each in seen])
 
 
 def unseen_findings() -> str:
@@ -302,6 +324,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "promises": promises,
     "states": states,
     "findings": findings,
+    "only-new": only_new,
     "unseen-findings": unseen_findings,
 }
 

@@ -229,10 +229,12 @@ def test_every_key_of_the_file_is_an_option():
 
 
 def test_the_scenario_in_the_documentation_is_valid(tmp_path):
-    blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "scenarios.md").read_text(), re.DOTALL)
-    by_hand, operations = blocks
-    (tmp_path / "a.toml").write_text(by_hand)
-    assert len(plan_run(read_scenario(tmp_path / "a.toml", {}).spec).schedule.faults) == 2
+    text = (DOCS / "scenarios.md").read_text() + (DOCS / "scenario-reference.md").read_text()
+    by_hand, link, ordered, operations = re.findall(r"```toml\n(.*?)```", text, re.DOTALL)
+    steps = [f"scenario = 1\nfaults = [\n{each}]" for each in (link, ordered)]
+    for scenario, faults in zip((by_hand, *steps), (2, 1, 2), strict=True):
+        (tmp_path / "a.toml").write_text(scenario)
+        assert len(plan_run(read_scenario(tmp_path / "a.toml", {}).spec).schedule.faults) == faults
     (tmp_path / "b.toml").write_text(f'scenario = 1\nworkload = "append"\n{operations}\nfaults = []')
     assert len(read_scenario(tmp_path / "b.toml", {}).spec.operations or ()) == 2
 

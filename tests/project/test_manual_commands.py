@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.harness.core.errors import ExitCode
 from tests.support import manual
 from tests.support.forked import quorumquake
 from tests.support.labs import serving
@@ -33,7 +34,7 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
-FOLLOWED = ["formats.md", "python.md", "tutorial.md"]
+FOLLOWED = ["other-histories.md", "python.md", "tutorial.md"]
 RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
 
@@ -81,9 +82,10 @@ def test_a_page_works_as_written(page: str, tmp_path: Path, monkeypatch: pytest.
                 elif step.can_run_alone:
                     done = quorumquake(*step.words, cwd=tmp_path, timeout=LIMIT_S)
                     assert done.returncode == step.code, f"{step.line}\n{done.stdout}{done.stderr}"
-                    output = " ".join(done.stdout.split())
+                    output = " ".join((done.stdout + done.stderr).split())
             elif step.language == "text" and step.after and step.after.can_run_alone:
-                assert " ".join(step.text.split()) in output
+                parts = [" ".join(part.split()) for part in step.text.split("\n...\n")]
+                assert [part for part in parts if part not in output] == [], output
             elif step.language == "diff":
                 apply(step.text, tmp_path / step.file)
             elif step.file:
@@ -107,7 +109,8 @@ def test_the_runs_of_a_page_can_be_planned(page: str, tmp_path: Path) -> None:
             and not any(map(step.line.count, RESULTS))
         ):
             done = quorumquake(*step.words, *(["--dry-run"] if step.words[0] != "new" else []), cwd=tmp_path)
-            assert done.returncode == 0, f"{step.line}\n{done.stdout}{done.stderr}"
+            code = step.code if step.code == ExitCode.ENVIRONMENT else ExitCode.VALID
+            assert done.returncode == code, f"{step.line}\n{done.stdout}{done.stderr}"
 
 
 @pytest.mark.parametrize("page", PAGES)

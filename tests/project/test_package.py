@@ -155,17 +155,17 @@ def test_doctor_finds_nothing_wrong_in_an_installed_package(installed, tmp_path)
 
 
 def documented_steps(system):
-    """The shell commands of the job for a CI system."""
-    page = (ROOT / "docs/gate.md").read_text()
+    """The commands with which the job for a CI system installs quorumquake, and runs the gate."""
+    page = (ROOT / "docs/ci.md").read_text()
     job = page.partition(f"\n## {system}\n")[2].partition("```yaml\n")[2].partition("```")[0]
-    return re.findall(r"^ +- (?:run: )?((?:pip|quorumquake) .+)$", job, flags=re.MULTILINE)
+    return re.findall(r"^ +- (?:run: )?((?:pip install|quorumquake gate) .+)$", job, flags=re.MULTILINE)
 
 
 def simulated_gate():
     """The gate file of these jobs, for short runs on the simulated cluster instead of TiKV in Docker."""
-    gate = (ROOT / "docs/gate.md").read_text().partition("```toml\n")[2].partition("```")[0]
+    gate = (ROOT / "docs/ci.md").read_text().partition("```toml\n")[2].partition("```")[0]
     gate = gate.replace('cluster = "docker"', 'cluster = "sim"')
-    return re.sub(r"^(versions|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"3m"', '"10s"')
+    return re.sub(r"^(versions|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"2m"', '"20s"')
 
 
 def installed_names(requirements):

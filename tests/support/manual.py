@@ -1,7 +1,9 @@
 """Reads a page of the manual as a reader follows it: commands, their exit codes and output, and the files to write.
 
 - An indented line that begins with ``quorumquake`` is a command. It ends with 0, unless a comment says ``exit code N``.
+- A command whose comment says ``in Docker`` needs real servers, although its words do not show that. It is skipped.
 - A fenced block is a file if the paragraph before it says "Write", "Save" or "Commit", and names one.
+- A block of ``text`` is a part of the last command's output. A line with three dots stands for omitted lines.
 - A ``diff`` changes the file that the text has named last.
 """
 
@@ -59,8 +61,9 @@ def steps(page: str) -> Iterator[Command | Block]:
     for found in _STEP.finditer(text):
         if found["command"]:
             line, _, comment = found["command"].partition("  #")
-            command = Command(line.strip(), int(comment.partition("exit code ")[2] or 0))
-            yield command
+            code = int(comment.partition("exit code ")[2] or 0)
+            if command := None if "in Docker" in comment else Command(line.strip(), code):
+                yield command
         elif found["language"]:
             written = _WRITE.search(text[: found.start()].rstrip().rpartition("\n\n")[2])
             file = named if found["language"] == "diff" else written["file"] if written else ""

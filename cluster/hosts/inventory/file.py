@@ -1,6 +1,6 @@
 """The hosts file: the nodes that faults may touch, how to reach them, and the user's own faults.
 
-docs/own-cluster.md#hosts-files describes it.
+docs/hosts-files.md describes it.
 """
 
 import ipaddress

@@ -1,6 +1,6 @@
 """Clients of a real TiKV cluster: implementations of ``cluster.api.Store`` with different client libraries.
 
-A driver is a program that makes the calls of one library, by docs/clients.md#the-driver-protocol. The pinned client-go
+A driver is a program that makes the calls of one library, by docs/driver-protocol.md. The pinned client-go
 (``client_go/``) is a driver that also does the harness's own work. A run with any other driver has both::
 
     client process --- workload ---> driver ---> tap ---> PD and stores

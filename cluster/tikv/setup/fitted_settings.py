@@ -2,7 +2,7 @@
 
 The harness reads only the output of a container, and its faults and archives reach only the data folder. ``RULES``
 lists each key that could escape them, or that names something of another deployment. The keys are those of the releases
-from 7.5 on; ``docs/topology.md#settings`` lists them for users.
+from 7.5 on; ``docs/settings.md`` lists them for users.
 """
 
 import copy

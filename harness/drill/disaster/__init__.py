@@ -2,5 +2,5 @@
 
 Start at ``course.py``. ``prelude.py`` leads up to the disaster, and ``forced.py`` or ``restore.py`` recovers the
 cluster. ``checkers/drill/disaster/promise.py`` decides what may be lost. The faults of a disaster have no journal,
-because they end with the cluster. docs/drills.md#rehearse-a-disaster describes each disaster.
+because they end with the cluster. docs/disasters.md describes each disaster.
 """

@@ -57,8 +57,8 @@ def test_a_gate_upgrades_each_of_its_versions(tmp_path):
 
 @pytest.mark.usefixtures("assumed_engine")
 def test_the_first_gate_in_ci_tests_a_release_in_docker(tmp_path):
-    page = Path(__file__).parents[3] / "docs/gate.md"
-    (tmp_path / "gate.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
+    section = (Path(__file__).parents[3] / "docs/gate.md").read_text().partition("## Gate a real release")[2]
+    (tmp_path / "gate.toml").write_text(section.partition("```toml\n")[2].partition("```")[0])
     specs = [spec for _, spec in _runs(read_gate(tmp_path / "gate.toml"), 1, {})]
     assert [(spec.workload, spec.cluster, spec.deep) for spec in specs] == [
         ("bank", "docker", True),

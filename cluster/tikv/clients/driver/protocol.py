@@ -1,4 +1,4 @@
-"""The messages between the harness and a driver. docs/clients.md#the-driver-protocol defines their fields."""
+"""The messages between the harness and a driver. docs/driver-protocol.md defines their fields."""
 
 from collections.abc import Container, Sequence
 from typing import Annotated, Final, Literal, NamedTuple
