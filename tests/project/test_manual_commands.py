@@ -35,6 +35,7 @@ def can_run(step: Command | Block) -> bool:
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
 FOLLOWED = ["other-histories.md", "python.md", "tutorial.md"]
+SEEDING = {"--seed", "--seeds", "--scenario", "--resume"}
 RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
 
@@ -117,4 +118,4 @@ def test_the_runs_of_a_page_can_be_planned(page: str, tmp_path: Path) -> None:
 def test_a_simulated_command_has_a_seed_so_that_each_reader_gets_its_result(page: str) -> None:
     commands = [each for each in manual.commands(page) if each.can_run_alone]
     drawing = [each for each in commands if each.words[0] in ("run", "drill", "explore")]
-    assert [each.line for each in drawing if not {"--seed", "--scenario", "--resume"} & set(each.words)] == []
+    assert [each.line for each in drawing if not SEEDING & set(each.words)] == []
