@@ -428,6 +428,8 @@ _OF_CLUSTER: Final = frozendict({
         "A PD that was rebuilt from one member gave out a timestamp that the lost members had long passed."),
     "recovery-failed": Description("disaster", "Recovery failed",
         "PD gave an unsafe recovery up, or a region did not serve after it.", timed=True),
+    "verify-failed": Description("program", "Your check failed",
+        "The command of --verify passed before the faults, and failed after the healing."),
     "upgrade-failed": Description("upgrade", "Upgrade failed",
         "A node panics whenever it starts with the new release."),
     "slow-recovery": Description("recovery", "Slow recovery", "The cluster needed too long after the last fault.",

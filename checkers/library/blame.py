@@ -35,7 +35,7 @@ _KILLED: Final = "a client ended during a transaction, and what the client proxy
 _NEVER_OF_CLIENT: Final = frozenset(
     ("server-crash", "unreadable-data", "upgrade-failed", "misplaced-replica", "cold-key-changed",
      "stalled-timestamps", "stalled-region", "stalled-replica", "diverged-records", "serving-removed-replica",
-     "stalled-agreement", "stalled-read")
+     "stalled-agreement", "stalled-read", "verify-failed")
 )  # fmt: skip
 # The checkers and anomalies whose proofs name each transaction that they assume to be atomic.
 _NAME_WRITERS: Final = frozenset(

@@ -20,6 +20,7 @@ from quorumquake.harness.config.options import (
     HOSTS,
     KUBERNETES,
     OUT,
+    OWN_COMMANDS,
     RUN,
     SERVERS,
     TRACES,
@@ -227,12 +228,13 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
         UsageError: an option has no effect on the cluster of the run, or a file is wrong.
     """
     spec = with_typed_credentials(_stored_spec(folder, typed), typed)
-    for name, option in (CERTIFICATES | CLIENT | SERVERS).items():
+    for name, option in (CERTIFICATES | CLIENT | OWN_COMMANDS | SERVERS).items():
         if name in typed and not option.applies(spec.cluster_choice):
             raise UsageError(f"--{name} is for a run with {option.needs}")
-    changes = {RUN[name].field: typed[name] for name in (*TRACES, *CERTIFICATES, *HOSTS, *KUBERNETES) if name in typed}
+    chosen = with_typed({}, typed)
+    replaced = (*TRACES, *CERTIFICATES, *HOSTS, *KUBERNETES, *OWN_COMMANDS)
+    changes = {RUN[name].field: chosen[name] for name in replaced if name in typed}
     if not CLIENT.keys().isdisjoint(typed):
-        chosen = with_typed({}, typed)
         changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()})
     if spec.docker:
         images = {SERVERS[name].field: typed[name] for name in IMAGES if name in typed}

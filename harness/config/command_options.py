@@ -40,6 +40,8 @@ from quorumquake.harness.config.options import (
     HOSTS,
     KUBERNETES,
     LABELS,
+    OWN_COMMANDS,
+    OWN_PROGRAM,
     SEARCHED,
     SERVERS,
     Output,
@@ -253,6 +255,7 @@ OF_DRILLS_RUNS: Final = (
     SHAPING_A_DRILL
     | run_options("seed", "known", "only-new", "client-anomalies", "out", "no-keep-data")
     | LABELS
+    | OWN_PROGRAM
     | GUARDS
     | ADVISORY
     | ACCESS
@@ -291,7 +294,7 @@ FIXED_IN_SIMULATION: Final = run_options("nemesis", *DRAWN_IN_SIMULATION, "bug",
 }
 SHRINK: Final = options_of(ShrinkOptions)
 ONLY_FOR_REAL_RUNS: Final = (
-    SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
+    SHRINK | CLIENT | OWN_COMMANDS | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
 )
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
 FIXED_IN_FUZZ: Final = (

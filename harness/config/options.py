@@ -472,8 +472,10 @@ TRACES: Final = run_options("trace-url")
 HOSTS: Final = run_options("hosts")
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
 CLIENT: Final = run_options("client", "client-source", "driver")  # together they choose the library
+OWN_COMMANDS: Final = run_options("prepare", "load", "verify")
+OWN_PROGRAM: Final = OWN_COMMANDS | run_options("restart-load", "command-timeout")
 # The options that start a program or a build, each with the placeholder that it has if it comes from a file.
-RUNNING_CODE: Final = frozendict({name: RUN[name].type.metavar for name in ("client-source", "driver")})
+RUNNING_CODE: Final = frozendict({name: RUN[name].type.metavar for name in ("client-source", "driver", *OWN_COMMANDS)})
 KUBERNETES: Final = run_options("context", "image")
 KNOWN: Final = run_options("known")
 CERTIFICATES: Final = run_options("cacert", "cert", "key")

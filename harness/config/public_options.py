@@ -16,7 +16,7 @@ _OF_WORKLOAD: Final = ("workload-opt", "workload-options")
 _PUBLIC_FORMS: Final[frozendict[str, Callable[[str], str]]] = frozendict({
     "target": public_url,
     "trace-url": partial(public_url, user=""),  # the link still works, because a browser asks for the password
-    "driver": public_command,
+    **dict.fromkeys(("driver", "prepare", "load", "verify"), public_command),
 })
 
 

@@ -11,7 +11,7 @@ from quorumquake.harness.campaigns.parts import Budget, Part
 from quorumquake.harness.campaigns.suite import Suite, run_suite
 from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
-from quorumquake.harness.config.options import KNOWN, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import KNOWN, OWN_COMMANDS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.drill.in_gate import Drills, plan_drills
 from quorumquake.harness.drill.plan import PlannedDrill
@@ -107,7 +107,8 @@ def _common_options(gate: GateFile, typed: Mapping[str, Any]) -> dict[str, Any]:
     common = read_options(gate.options, RUN | SERVERS)
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
-    return with_typed(common, {name: value for name, value in typed.items() if name in RUN | SERVERS})
+    commands = {name: common[name] for name in OWN_COMMANDS if name in common}  # no other file may name them
+    return with_typed(common, commands | {name: value for name, value in typed.items() if name in RUN | SERVERS})
 
 
 def _drills(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> list[PlannedDrill]:

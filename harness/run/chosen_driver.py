@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.cluster.tikv.clients.library import CLIENT_RUST, Driver, find_driver
-from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunOptions
+from quorumquake.harness.config.options import CLIENT, RUN, RUNNING_CODE, RunOptions
 from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.system.dry_run import is_dry_run
@@ -24,7 +24,7 @@ def driver_of(options: RunOptions, *, may_remember: bool = False) -> Driver | No
         UsageError: the options come from a file, or the run cannot use a driver.
         EnvironmentFailure: the driver cannot be built, or does not answer.
     """
-    given = {name: value for name in RUNNING_CODE if (value := getattr(options, RUN[name].field))}
+    given = {name: value for name in RUNNING_CODE if name in CLIENT and (value := getattr(options, RUN[name].field))}
     if not given and options.client != CLIENT_RUST:
         return None
     for name, value in given.items():

@@ -18,7 +18,7 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
-from quorumquake.harness.config.options import LABELS, RESERVED, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import LABELS, OWN_COMMANDS, RESERVED, RUN, SERVERS, RunSpec, without_programs
 from quorumquake.harness.config.public_options import MAPPING, public_value
 from quorumquake.harness.config.toml_file import lines_of_tables, parse_toml, toml_value
 from quorumquake.harness.core.credentials import REMOVED
@@ -60,7 +60,10 @@ _NOT_IN_FILE: Final = (
 )
 _OPTIONS: Final = frozendict({name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE})
 # A run without these would not test what is asked.
-_REQUIRED: Final = ("backups", "record-messages", "upgrade-to", "tidb", "two-sites", "placement-rules", "pd-priorities")
+_REQUIRED: Final = (
+    *("backups", "record-messages", "upgrade-to", "tidb", "two-sites", "placement-rules", "pd-priorities"),
+    *OWN_COMMANDS,
+)
 _OF_FILES: Final = ("topology", "kv-config", "pd-config", "placement-rules", "pd-priorities")
 _MODES: Final = frozendict({
     "locks": choice(*get_args(Locks)),
@@ -220,7 +223,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     where = f"{path}: "
     given = {name: value for name, value in content.items() if name not in _KEYS}
     given |= _files_beside(path, given)
-    written = read_options(given, _OPTIONS, where, "key")
+    written = without_programs(read_options(given, _OPTIONS, where, "key"))
     options = _for_cluster(written, typed)
     notes = _unused_options(written, options, where)
     recorded = _recorded(content, where)

@@ -1,4 +1,4 @@
-"""The notes, the rates and the groups of faults of a lab, for the timeline."""
+"""The notes, the rates and the groups of faults of a lab, and the early ends of ``--load``, for the timeline."""
 
 import contextlib
 from itertools import islice
@@ -8,6 +8,7 @@ from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.costs import costs_of
 from quorumquake.harness.records.orders import LAB, Note
+from quorumquake.harness.records.program import PROGRAM
 from quorumquake.harness.records.results import Results
 
 _MOST: Final = 2_000
@@ -15,10 +16,10 @@ _LONGEST: Final = 500  # characters of a note
 
 
 class Mark(NamedTuple):
-    """An entry of ``lab.jsonl``, as in ``Index.labMarks`` of ``scripts/types.d.ts``. ``time`` is in ns."""
+    """A point on the timeline, as in ``Index.labMarks`` of ``scripts/types.d.ts``. ``time`` is in ns."""
 
     time: int
-    kind: Literal["note", "rate"]
+    kind: Literal["note", "rate", "load exit"]
     text: str
 
     @property
@@ -38,6 +39,14 @@ def read_marks(folder: Folder | None, origin: int = 0) -> list[Mark]:
                 else:
                     marks.append(Mark(entry.time - origin, "rate", f"{entry.rate:,g}/s"))
     return marks
+
+
+def load_exits(folder: Folder | None, origin: int) -> list[Mark]:
+    """Return a mark for each early end of the user's load, with times since ``origin``."""
+    with contextlib.suppress(UnusableRecord):
+        early = (each for each in PROGRAM.read(folder).sound() if each.is_early and origin <= each.time < 2**53)
+        return [Mark(each.time - origin, "load exit", f"--load {each.words}") for each in islice(early, _MOST)]
+    return []
 
 
 def lab_rows(results: Results, origin: int) -> list[tuple[int, int, str]]:

@@ -22,6 +22,7 @@ _NAMES: Final = (
     "lab",
     "leaks",
     "live",
+    "program",
     "rules",
     "stalls",
     "storm",

@@ -6,7 +6,7 @@ from typing import Any, Final
 from quorumquake.cluster.api.backups import FLUSH_MS
 from quorumquake.harness.config.capabilities.drill import RowOptions
 from quorumquake.harness.config.command_options import OF_DISASTERS
-from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
+from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.feature import ServerNeeds
@@ -25,7 +25,7 @@ _SHORT: Final = frozendict({
 })
 _AHEAD: Final = ("ahead:10s",)  # the usual prelude of a first site's loss
 # These options restart, move or watch servers that a disaster destroys.
-_RULED_OUT: Final = ("backups", "change-feed", "probes", "record-messages", "keyspace", "driver", "client-source")
+_RULED_OUT: Final = ("backups", "change-feed", "probes", "record-messages", "keyspace", *RUNNING_CODE)
 _ACCOUNTS_OF_REGION: Final = 4  # two for the payments before the disaster, and two for those after it
 
 

@@ -12,7 +12,7 @@ from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
-from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import CLIENT, OWN_COMMANDS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.text import count, listed
@@ -63,7 +63,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     length_s = _run_length_s(spec, anomaly, asked)
     if save_scenario and not save_scenario.parent.is_dir():
         raise UsageError(f"--save-scenario: there is no folder {save_scenario.parent}")
-    of_runs = {name: typed[name] for name in CLIENT | SERVERS if name in typed}
+    of_runs = {name: typed[name] for name in CLIENT | OWN_COMMANDS | SERVERS if name in typed}
     options = options_in_docker(spec, read_description(source), of_runs) | {"time-limit": length_s}
     options |= options_that_fail(anomaly.name)
     scenarios = VariantScenarios(spec, options)
@@ -80,7 +80,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     say(f"looking for {sort} in runs of {length_s:g} s on new clusters in Docker, with {options['version']}")
     say(f"starting from {count(len(kinds), 'kind')} of faults; recording to {folder.path}")
 
-    unsaved = {name: typed[name] for name in (*CLIENT, "workload-opt") if name in typed}  # no scenario stores these
+    # No scenario stores these.
+    unsaved = {name: typed[name] for name in (*CLIENT, *OWN_COMMANDS, "workload-opt") if name in typed}
     repeats = _Repeats(scenario_of, sort, folder.path, unsaved)
     search = VariantSearch(
         {kind: suspicion[kind] for kind in kinds},

@@ -8,7 +8,7 @@ from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, with_typed
 from quorumquake.harness.config.option_types import MIXED, NONE
-from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import CLIENT, OWN_PROGRAM, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
 from quorumquake.harness.core.op import STORM
@@ -38,6 +38,7 @@ _INHERITED: Final = (
     *("locks", "commit", "read-from", "staleness", "value-size", "deep", "vary-settings", "api-version"),
     *("model", "readback", "client-anomalies", "zones", "round-trips", "client-zone", "preload", "two-sites"),
     *CLIENT,  # a stored run has only placeholders for commands
+    *OWN_PROGRAM,
 )
 # The modes of transactions that ``mixed`` stands for, the plainest first.
 _MODES: Final = frozendict({

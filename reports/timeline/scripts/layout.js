@@ -136,7 +136,8 @@ export class Layout {
   #addDrillRows() {
     const { drillRows, labMarks } = this.data.index;
     if (!drillRows.length) return;
-    const [row, subject] = labMarks.length ? ["costs", "The row of the costs"] : ["drill", "The drill's row"];
+    const isLab = labMarks.some(([, kind]) => kind !== "load exit");
+    const [row, subject] = isLab ? ["costs", "The row of the costs"] : ["drill", "The drill's row"];
     this.#addTerms(row, drillRows, (name, period) => ({
       tip: `${subject}, with its recovery: ${name}, ${period}`,
       colour: "info",
@@ -144,7 +145,7 @@ export class Layout {
   }
 
   #addLabMarks() {
-    for (const kind of ["note", "rate"]) {
+    for (const kind of ["note", "rate", "load exit"]) {
       const marks = this.data.index.labMarks.filter((mark) => mark[1] === kind);
       /** @type {Band[]} */
       const bands = marks.map(([time, , text]) => {

@@ -107,8 +107,8 @@ interface Index {
   servers: Servers;
   /** The rows of a drill, or of a lab's costs. */
   drillRows: Term[];
-  /** The notes and the rates of a lab: the time, the kind and the text. */
-  labMarks: [number, "note" | "rate", string][];
+  /** The notes and the rates of a lab, and the early ends of the user's load: the time, the kind and the text. */
+  labMarks: [number, "note" | "rate" | "load exit", string][];
   incidents: Incident[];
   /** The crashes and stalls that no incident shows. */
   serverAnomalies: [begin: number, end: number, heading: string, sentence: string][];

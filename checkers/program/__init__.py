@@ -1,0 +1,1 @@
+"""Judges how the commands of the user's own program ended."""

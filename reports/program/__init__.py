@@ -1,0 +1,1 @@
+"""The part of a report on the user's own program."""
