@@ -82,6 +82,7 @@ grafana_servers: [{{host: 127.0.0.1, password: {MARK}}}]
 # The options of a run that take free text. A new one needs a marked secret below, unless it only names something.
 MARKED = {"cluster", "reader", "target", "mapping", "trace-url", "driver", "workload-opt", "hosts", "key", "topology"}
 MARKED |= {"kv-config", "pd-config"}
+MARKED |= {"prepare", "load", "verify"}  # in tests/servers/standin/test_own_program.py, because they need servers
 NAMING = {"bug", "client-zone", "client-source", "cacert", "cert", "keyspace", "context", "image", "known", "out"}
 NAMING |= {"name", "note", "placement-rules", "pd-priorities"}
 
