@@ -275,6 +275,8 @@ _OF_DATA: Final = frozendict({
         "A read found a version, but not its value, although garbage collection had not passed its timestamp."),
     "damaged-value": Description("values", "Damaged long value",
         "A read returned a value whose padding is not the one that was written."),
+    "inconsistent-data": Description("tidb", "Inconsistent data",
+        "TiDB answered with an error that says that a row and an index, or a row and its own reads, disagree."),
     "old-data-changed": Description("old-data", "Old data changed",
         "A key of an earlier epoch of a long run was lost or has changed, although nothing wrote it."),
     "cold-key-changed": Description("cold-keys", "Cold key changed",

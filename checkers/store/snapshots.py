@@ -109,16 +109,20 @@ class UnknownDeletions:
         """Where the first operation began that may have deleted each key; None stands for any key.
 
         An operation that did not get as far as its commit, or whose client died, does not say what it wrote. It may
-        have deleted something if another one of its name has, or if none of its name has succeeded.
+        have deleted something if another one of its name has, or if none of its name has succeeded. A successful
+        deletion counts too if its timestamp is unknown, as when TiDB died right after the commit.
         """
         history = self._history
-        since = {}
+        since: dict[Key | None, int] = {}
         deleting = set()
         successful = set()
         for op in history.ops(OK_CODE):
             successful.add(op.f)
-            if any(notes.get("deleted") for notes in transactions_in(op)):
-                deleting.add(op.f)
+            for notes in transactions_in(op):
+                for key in notes.get("deleted", ()):
+                    deleting.add(op.f)
+                    if not notes.get("commit_ts"):
+                        since[key] = min(since.get(key, _NEVER), int(history.pair[op.index]))
         calls = calls_of(history)
         for invoked, completed in zip(*calls.where(calls.outcome == INFO_CODE)[:2], strict=True):
             op = history.op(int(max(invoked, completed)))
@@ -126,7 +130,7 @@ class UnknownDeletions:
             if "writer" not in (op.ext or {}) and (op.f in deleting or op.f not in successful):
                 keys.add(None)
             for key in keys:
-                since.setdefault(key, int(invoked))
+                since[key] = min(since.get(key, _NEVER), int(invoked))
         return since
 
 

@@ -19,6 +19,14 @@ Locks = Literal["optimistic", "pessimistic"]
 COMMIT_DEADLINE: Final[ContextVar[int]] = ContextVar("COMMIT_DEADLINE", default=0)
 """The deadline of this task's commits, in percent of the usual duration of a commit; 0: none. For client-go."""
 
+STORE_NOTES: Final[ContextVar[dict[str, object]]] = ContextVar("STORE_NOTES")
+"""What stores add to the completion of this task's operation, whatever the workload makes of their answers."""
+
+
+def note_on_operation(name: str, value: object) -> None:
+    """Add a key to the completion of the current operation, if there is one."""
+    STORE_NOTES.get({})[name] = value
+
 
 class ReadSource(msgspec.Struct, frozen=True, array_like=True):
     """The replica that answered a read request: its store, and the kind of read that it served.

@@ -59,6 +59,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         message_recorder: the relay between the stores, if the run has one.
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
         holdings: measures the stores, if they were made for this run.
+        split_regions: after ``start``, splits regions at these keys and spreads their leaders, if the cluster is ours.
         preload: after ``start``, fills the cluster. It takes the workload's split keys, and a file for errors.
         lookout: after ``start``, opens the ``Lookout`` of the run's watch, if the cluster is a TiKV.
         pid_of: returns the process of a node's server, or 0, if the servers run on this machine.
@@ -92,6 +93,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     backup_folder: BackupFolder | None = None
     holdings: Holdings | None = None
     preload: Callable[[Sequence[bytes], OnStep, BinaryIO], Coroutine[Any, Any, None]] | None = None
+    split_regions: Callable[[Sequence[bytes], OnStep], Awaitable[None]] | None = None
     lookout: OpenLookout | None = None
     pid_of: Callable[[str], Awaitable[int]] | None = None
 

@@ -18,7 +18,7 @@ from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.connection import DRIVERS, SqlConnection, SqlError
-from quorumquake.cluster.sql.dialects import TABLE
+from quorumquake.cluster.sql.dialects import TABLE, SqlDialect
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.store import (
     NO_TIMESTAMPS,
@@ -48,7 +48,7 @@ _LACKING: Final = frozendict({
 
 
 @contextlib.asynccontextmanager
-async def _step(what: str) -> AsyncIterator[None]:
+async def step(what: str) -> AsyncIterator[None]:
     """Turn the failure of a step before the run into one sentence."""
     try:
         async with asyncio.timeout(ANSWER_S):
@@ -68,7 +68,7 @@ def identify(url: str) -> tuple[str, str]:
         raise UsageError("the database must take writes: give a URL that asks for a standby as --reader")
 
     async def ask() -> tuple[str, str]:
-        async with _step(f"connect to {url}"), _connected(url) as connection:
+        async with step(f"connect to {url}"), await connect(url) as connection:
             version = (await connection.fetch("SELECT version()"))[0][0]
             if DatabaseUrl.parse(url).protocol == MYSQL:
                 version += "".join(f" {name}={value}" for name, value in await connection.fetch(_TELLING))
@@ -80,14 +80,20 @@ def identify(url: str) -> tuple[str, str]:
     return run_in_real_time(ask())
 
 
-@contextlib.asynccontextmanager
-async def _connected(url: str) -> AsyncIterator[SqlConnection]:
-    connection = await connect(url)
-    try:
-        yield connection
-        await connection.close()
-    finally:
-        connection.abort()
+async def require_table(connection: SqlConnection, dialect: type[SqlDialect], where: str) -> None:
+    """Create the table if it is missing. Raise an EnvironmentFailure if it has other columns."""
+    if not await connection.fetch(dialect.describe):
+        try:
+            await connection.execute(dialect.create)
+        except SqlError:
+            if not await connection.fetch(dialect.describe):  # else another run has just created it
+                raise
+    found = tuple(row[0] for row in await connection.fetch(dialect.describe))
+    if found != dialect.columns:
+        raise EnvironmentFailure(
+            f"the table {TABLE} in {where} has the columns ({', '.join(found)}), not "
+            f"({', '.join(dialect.columns)}): rename it, or use another database"
+        )
 
 
 class SqlCluster(ExternalCluster):
@@ -122,8 +128,8 @@ class SqlCluster(ExternalCluster):
         del split_keys
         url = self.session.url
         on_step("preparing the table")
-        async with _step(f"create the table {TABLE} in {url}"), _connected(url) as connection:
-            await self._require_table(connection)
+        async with step(f"create the table {TABLE} in {url}"), await connect(url) as connection:
+            await require_table(connection, dialect_of(self.session.server), url)
         if self.proxy is not None:
             urls = filter(None, (url, self.session.reader))
             proxies = {each: [await self.proxy.route(address) for address in tcp_addresses(each)] for each in urls}
@@ -132,7 +138,7 @@ class SqlCluster(ExternalCluster):
             on_step("waiting for the replica")
             await self._require_replica()
         store = self.store("probe")
-        async with _step(f"write to the table {TABLE} in {url}"):
+        async with step(f"write to the table {TABLE} in {url}"):
             txn = await store.begin("pessimistic")
             await txn.insert(f"qq/probe/{secrets.token_hex(6)}".encode(), b"")
             await txn.rollback()
@@ -143,9 +149,9 @@ class SqlCluster(ExternalCluster):
         key = f"qq/probe/{secrets.token_hex(6)}".encode()
         reader = self.session.reader
         store = self.store("probe")
-        async with _step(f"connect to {reader}"):
+        async with step(f"connect to {reader}"):
             await (await connect(reader, to_read=True)).close()
-        async with _step(f"write to the table {TABLE} in {self.session.url}"):
+        async with step(f"write to the table {TABLE} in {self.session.url}"):
             txn = await store.begin("pessimistic")
             await txn.put(key, b"1")
             await txn.commit()
@@ -160,21 +166,6 @@ class SqlCluster(ExternalCluster):
                 why = str(error) or why
             await asyncio.sleep(0.1)
         raise EnvironmentFailure(f"a write has not reached {reader} within {LAG_S:g} s: {why}")
-
-    async def _require_table(self, connection: SqlConnection) -> None:
-        dialect = dialect_of(self.session.server)
-        if not await connection.fetch(dialect.describe):
-            try:
-                await connection.execute(dialect.create)
-            except SqlError:
-                if not await connection.fetch(dialect.describe):  # else another run has just created it
-                    raise
-        found = tuple(row[0] for row in await connection.fetch(dialect.describe))
-        if found != dialect.columns:
-            raise EnvironmentFailure(
-                f"the table {TABLE} in {self.session.url} has the columns ({', '.join(found)}), not "
-                f"({', '.join(dialect.columns)}): rename it, or use another database"
-            )
 
     def store(self, client: str) -> SqlStore:
         """Return a new client. It connects at its first use."""

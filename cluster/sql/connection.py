@@ -4,7 +4,7 @@ import importlib
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from quorumquake.harness.config.database_url import MYSQL, POSTGRESQL
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -33,6 +33,18 @@ class SqlConnection(ABC):
     def __init__(self, raw: Any, host: str) -> None:
         self._raw = raw
         self.host = host
+
+    async def __aenter__(self) -> Self:
+        """Return the connection, which the end of the block closes."""
+        return self
+
+    async def __aexit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        """Log out unless the block has failed, and close the socket."""
+        try:
+            if failure is None:
+                await self.close()
+        finally:
+            self.abort()
 
     @abstractmethod
     async def fetch(self, statement: str, *arguments: Any) -> Rows:

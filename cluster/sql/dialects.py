@@ -9,14 +9,33 @@ from typing import ClassVar, Final, NamedTuple
 import msgspec
 
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom
-from quorumquake.cluster.api.errors import Aborted, Deadlock, LockTimeout, WriteConflict
+from quorumquake.cluster.api.errors import (
+    Aborted,
+    BelowSafePoint,
+    Deadlock,
+    KeyExists,
+    LockTimeout,
+    LostValue,
+    RolledBack,
+    StoreError,
+    UnavailableBeforeCommit,
+    Undetermined,
+    WriteConflict,
+)
+from quorumquake.cluster.api.store import note_on_operation
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, SERIALIZABLE
-from quorumquake.cluster.sql.connection import SqlConnection
+from quorumquake.cluster.sql.connection import SqlConnection, SqlError
+from quorumquake.harness.core.op import INCONSISTENT_DATA
 
 TABLE: Final = "quorumquake_kv"
 LOCK_WAIT_S: Final = 2
 _ROUND_TRIPS: Final = 20  # that a transaction waits for a lock if the server detects deadlocks too slowly
 _LEAST_WAIT_MS: Final = 30
+
+# TiDB's errors.
+INCONSISTENT: Final = frozenset({8003, 8133, 8134, 8138, 8139, 8140, 8141, 8223})  # rows and indexes disagree
+_UNREACHABLE: Final = frozenset({1105, 8027, 9001, 9002, 9003, 9005})  # it may have lost PD or the stores
+_COLLECTED: Final = frozenset({8055, 9006})  # the snapshot is below the safe point
 
 _COMMIT_MODES: Final[Mapping[str, CommitMode]] = frozendict({
     "2pc": "two-phase",
@@ -26,7 +45,7 @@ _COMMIT_MODES: Final[Mapping[str, CommitMode]] = frozendict({
 
 
 class Begin(NamedTuple):
-    """How a transaction begins. ``as_of`` is the timestamp of a stale read; ``on_replica``: it uses ``--reader``."""
+    """How a transaction begins. ``as_of`` is the timestamp of an old snapshot; ``on_replica``: it uses ``--reader``."""
 
     level: str
     locks: Locks = "optimistic"
@@ -34,6 +53,20 @@ class Begin(NamedTuple):
     read_from: ReadFrom = "leader"
     as_of: int | None = None
     on_replica: bool = False
+    is_fair: bool = False
+
+
+class LastCommit(msgspec.Struct):
+    """TiDB's ``tidb_last_txn_info``. After a transaction that changed nothing, it still describes an earlier one."""
+
+    start_ts: int | None = None
+    commit_ts: int | None = None
+    txn_commit_mode: str = ""
+
+    @property
+    def mode(self) -> CommitMode | None:
+        """The way in which it has really committed."""
+        return _COMMIT_MODES.get(self.txn_commit_mode)
 
 
 def _in_sql(level: str) -> str:
@@ -88,9 +121,15 @@ class SqlDialect(ABC):
     async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
         """Begin a transaction; return the timestamp of all its reads if there is one."""
 
-    async def describe_commit(self, connection: SqlConnection) -> tuple[int | None, CommitMode | None]:  # noqa: ARG002
-        """Return the timestamp and the mode of the last commit, as far as the database reveals them."""
-        return None, None
+    async def describe_commit(self, connection: SqlConnection) -> LastCommit:  # noqa: ARG002
+        """Return what the database reveals of the session's last commit."""
+        return LastCommit()
+
+    def explain(self, error: SqlError, *, may_commit: bool) -> StoreError:
+        """Return what an error means that is not among the ``aborts``. Its connection has been closed."""
+        if may_commit:
+            return Undetermined(str(error))
+        return (UnavailableBeforeCommit if error.code is None else Aborted)(str(error))
 
     async def now_ms(self, connection: SqlConnection) -> int:
         """Return the time of the server in milliseconds since 1970."""
@@ -178,18 +217,17 @@ class Mysql(SqlDialect):
         await connection.execute(f"SET TRANSACTION ISOLATION LEVEL {_in_sql(level)}")
 
 
-class _LastTxn(msgspec.Struct):
-    commit_ts: int = 0
-    txn_commit_mode: str = ""
-
-
 class Tidb(Mysql):
-    """TiDB. Its repeatable read is snapshot isolation if the transaction is optimistic.
+    """TiDB. Its repeatable read is snapshot isolation if the transaction is optimistic."""
 
-    This class follows TiDB's documentation, and is untested on any release.
-    """
-
-    aborts: ClassVar = {**Mysql.aborts, 8002: WriteConflict, 9007: WriteConflict}
+    create = Mysql.create.replace("PRIMARY KEY", "PRIMARY KEY /*T![clustered_index] CLUSTERED */")
+    aborts: ClassVar = {
+        **Mysql.aborts,
+        **dict.fromkeys((8002, 8005, 9007), WriteConflict),
+        **dict.fromkeys((8022, 8229), RolledBack),
+        1062: KeyExists,
+        8028: Aborted,  # the schema has changed
+    }
     safe_level = REPEATABLE_READ
     has_timestamps = True
 
@@ -214,11 +252,23 @@ class Tidb(Mysql):
             return None
         return await _begin_optimistic(connection)
 
-    async def describe_commit(self, connection: SqlConnection) -> tuple[int | None, CommitMode | None]:
-        """Return the timestamp of the last commit, and the mode that TiDB really used."""
+    async def describe_commit(self, connection: SqlConnection) -> LastCommit:
+        """Return the timestamps of the last commit, and the mode that TiDB really used."""
         rows = await connection.fetch("SELECT @@tidb_last_txn_info")
-        last = msgspec.json.decode(rows[0][0] or "{}", type=_LastTxn)
-        return last.commit_ts or None, _COMMIT_MODES.get(last.txn_commit_mode)
+        return msgspec.json.decode(rows[0][0] or "{}", type=LastCommit)
+
+    def explain(self, error: SqlError, *, may_commit: bool) -> StoreError:
+        """Return what an error means. One on inconsistent data stays in the history even if the workload retries."""
+        text = f"{error.code}: {error}" if error.code else str(error)
+        if error.code in INCONSISTENT:
+            note_on_operation(INCONSISTENT_DATA, text)
+        if may_commit:
+            return Undetermined(text)
+        if "DefaultNotFound" in text:
+            return LostValue(text)
+        if error.code is None or error.code in _UNREACHABLE:
+            return UnavailableBeforeCommit(text)
+        return (BelowSafePoint if error.code in _COLLECTED else Aborted)(text)
 
     async def now_ms(self, connection: SqlConnection) -> int:
         """Return the time of PD."""

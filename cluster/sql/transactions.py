@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
 from quorumquake.cluster.api import CommitMode, ReadSource
-from quorumquake.cluster.api.errors import Aborted, KeyExists, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import Aborted, KeyExists, Undetermined
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError
-from quorumquake.cluster.sql.dialects import Begin, SqlDialect
+from quorumquake.cluster.sql.dialects import Begin, LastCommit, SqlDialect
 
 
 class ReservedConnection(NamedTuple):
@@ -36,7 +36,7 @@ def sources_of(how: Begin) -> Sequence[ReadSource]:
 class SqlTxn:
     """A transaction. Each read and each write goes to the server at once."""
 
-    for_update_ts = None
+    for_update_ts: int | None = None
 
     def __init__(self, lease: ReservedConnection, dialect: SqlDialect) -> None:
         self._lease = lease
@@ -111,18 +111,24 @@ class SqlTxn:
         if await self._call(connection.execute, "COMMIT", may_commit=self._has_written) == "ROLLBACK":
             self._end(reuse=True)  # PostgreSQL reports no error if it cannot commit a failed transaction
             raise Aborted("the server answered COMMIT with ROLLBACK")
-        commit_ts = None
-        if self._has_written:
-            commit_ts, self.committed_by = await self._call(self._dialect.describe_commit, connection, may_commit=True)
-        self._end(reuse=True)
-        return commit_ts
+        try:
+            last = await self._request(self._dialect.describe_commit, connection) if self._has_written else LastCommit()
+            self._end(reuse=True)
+        except SqlError:  # it is committed all the same
+            return None
+        finally:
+            self._end(reuse=False)
+        if self.start_ts not in (None, last.start_ts):
+            return None
+        self.committed_by = last.mode
+        return last.commit_ts or None
 
     async def rollback(self) -> None:
         """Roll back, if need be by closing the connection."""
         if not self._is_open:
             return
         try:
-            await self._lease.connection.execute("ROLLBACK")
+            await self._request(self._lease.connection.execute, "ROLLBACK")
             self._end(reuse=True)
         except SqlError:
             pass
@@ -149,18 +155,19 @@ class SqlTxn:
         if not self._is_open:
             raise Aborted("the transaction has ended")
         try:
-            return await request(*arguments)
+            return await self._request(request, *arguments)
         except SqlError as error:
             if known := self._dialect.aborts.get(error.code):
                 await self.rollback()
                 raise known(str(error)) from None
             self._end(reuse=False)
-            if may_commit:
-                raise Undetermined(str(error)) from None
-            raise (UnavailableBeforeCommit if error.code is None else Aborted)(str(error)) from None
+            raise self._dialect.explain(error, may_commit=may_commit) from None
         except BaseException:  # after a cancellation, the answer is still on its way
             self._end(reuse=False)
             raise
+
+    async def _request[T](self, request: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+        return await request(*arguments)
 
     def _end(self, *, reuse: bool) -> None:
         if self._is_open:

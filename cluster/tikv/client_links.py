@@ -12,6 +12,8 @@ from quorumquake.cluster.api import (
     CUT_OFF_CLIENTS,
     DISTURB_REQUESTS,
     HURRY_COMMITS,
+    READ_TABLES,
+    READ_WEAKLY,
     SILENCE,
     Capability,
     Cut,
@@ -20,6 +22,7 @@ from quorumquake.cluster.api import (
     Link,
     LinkFaults,
 )
+from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.connections.packet_loss import dropped_packets, has_filter
 from quorumquake.cluster.connections.proxy import Proxy, RouteLink
 from quorumquake.cluster.hosts.host import Host
@@ -33,6 +36,19 @@ TRAFFIC_S: Final = 2.0  # for a client to send something to the nodes
 RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
 POLL_S: Final = 0.02
 _NO_TAP: Final = Capability(False, "with this client library it needs the client proxy of --cluster docker")
+
+# What a cluster loses if its clients send SQL.
+THROUGH_TIDB: Final = frozendict({
+    **dict.fromkeys(
+        (DISTURB_REQUESTS, HURRY_COMMITS),
+        Capability(False, "it acts on the requests of client-go, and with TiDB the clients send SQL"),
+    ),
+    CUT_OFF_CLIENTS: Capability(False, "with TiDB, the clients have no links to PD and the stores"),
+    **dict.fromkeys(
+        (RAW_KEYS, READ_TABLES, READ_WEAKLY),
+        Capability(False, "it sends requests that SQL lacks; use a cluster without TiDB"),
+    ),
+})
 
 
 def _cut_capability(client: Library, proxy: Proxy | None) -> Capability:

@@ -71,6 +71,7 @@ class TikvCluster(HostCluster):
         self.facts: dict[str, Any] = {}
         self.arrangement: Arrangement | None = None
         self._client = client
+        self._leading: set[int] = set()  # the stores that the placement rules allow to lead; empty: all
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""
@@ -82,6 +83,7 @@ class TikvCluster(HostCluster):
             names=self.access.names,
             tidb_addresses={server.name: server.host_port for server in self.servers.of("tidb")},
             name_at=self.servers.name_at,
+            split_regions=self._split_later,
             lookout=partial(TikvLookout, self.pd_addresses, self.api.access, self.servers.name_at),
         )
 
@@ -122,25 +124,12 @@ class TikvCluster(HostCluster):
         if boot and (split_keys or self.servers.of("tidb")):
             await wait_for_votes(self.api, self.facilities().timers().election_ms / 2 / 1000)  # the shortest timeout
         warnings = [] if boot else await self._readmit_stores(on_step)
-        refusing: set[int] = set()
-        leading: set[int] = set()
+        self.facts |= {"start_warnings": warnings} if warnings else {}
         if self.arrangement and self.arrangement.rules:
             on_step("placing the replicas by the placement rules")
-            leading = await self.arrangement.place_replicas()
-        if split_keys:
-            on_step("splitting regions and spreading their leaders")
-            await split_at(self.api, split_keys)
-            await wait_until_ready(self.api, stores, check, is_new=boot)
-            refusing = await spread_leaders(self.api, split_keys, leading)
-            self.pd.keep_borders(split_keys)
+            self._leading = await self.arrangement.place_replicas()
+        await self._split(split_keys, on_step, is_new=boot)
         with contextlib.suppress(PdError):
-            if refusing:
-                idle = listed([
-                    self.servers.name_at(each.address) for each in await self.api.stores() if each.id in refusing
-                ])
-                warnings.append(
-                    f"PD gave {idle} no leader of the workload at the start, so faults there may test little"
-                )
             self.facts["pd_version"] = await self.api.version()
             self.facts["stores"] = {
                 self.servers.name_at(each.address): each.version for each in await self.api.stores()
@@ -149,8 +138,29 @@ class TikvCluster(HostCluster):
             self.facts["max_replicas"] = await self.api.replicas()
             self.facts["regions"] = len(await self.api.regions())
             self.facts |= await self.api.build_facts()
-        self.facts |= {"start_warnings": warnings} if warnings else {}
         await self.client_links.open(server.host for server in self.servers)
+        await self.pd.look()
+
+    async def _split(self, keys: Sequence[bytes], on_step: OnStep, *, is_new: bool) -> None:
+        if not keys:
+            return
+        on_step("splitting regions and spreading their leaders")
+        await split_at(self.api, keys)
+        check = partial(self.servers.check, on_step)
+        await wait_until_ready(self.api, len(self.servers.of("tikv")), check, is_new=is_new)
+        refusing = await spread_leaders(self.api, keys, self._leading)
+        self.pd.keep_borders(keys)
+        with contextlib.suppress(PdError):
+            if refusing:
+                idle = [self.servers.name_at(each.address) for each in await self.api.stores() if each.id in refusing]
+                self.facts.setdefault("start_warnings", []).append(
+                    f"PD gave {listed(idle)} no leader of the workload at the start, so faults there may test little"
+                )
+
+    async def _split_later(self, keys: Sequence[bytes], on_step: OnStep) -> None:
+        await self._split(keys, on_step, is_new=False)
+        with contextlib.suppress(PdError):
+            self.facts["regions"] = len(await self.api.regions())
         await self.pd.look()
 
     async def _readmit_stores(self, on_step: OnStep) -> list[str]:

@@ -26,6 +26,7 @@ from quorumquake.cluster.hosts.threads import ServerThreads
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.tidb.owner import TidbOwners
+from quorumquake.cluster.tikv.client_links import THROUGH_TIDB
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.faults.damaged_stores import DamagedStores
 from quorumquake.cluster.tikv.faults.failpoints import StoreFailpoints
@@ -145,6 +146,8 @@ class ClusterWithAbilities(ContainerCluster):
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
         if reason := why_no_placement(self.layout, self.zoned and self.zoned.zones, exists=self._origin == "existing"):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
+        if self.layout.options.tidb:
+            found |= THROUGH_TIDB
         return remote.possible_faults(self._engine, found) if self._remote else found
 
     def _why_no_disks(self) -> str:

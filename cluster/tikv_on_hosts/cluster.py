@@ -12,6 +12,7 @@ from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
+from quorumquake.cluster.tikv.client_links import THROUGH_TIDB
 from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.pd.api import PdApi
@@ -120,7 +121,7 @@ class ClusterWithHosts:
             found |= dict.fromkeys(_OF_REGIONS, Capability(available=True))
             members = sum(node.role == "pd" for node in nodes)
             found["transfer_pd_leader"] = Capability(members > 1, "it needs several members of PD in the file")
-        return found
+        return found | dict(THROUGH_TIDB) if self.facilities().tidb_addresses else found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Connect, and verify that the hosts file describes this cluster.

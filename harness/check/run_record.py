@@ -59,6 +59,6 @@ def _tested_versions(spec: RunSpec, described: _Described) -> dict[str, list[str
     if library := spec.library:
         if component := _LIBRARIES.get(library.name.removeprefix("surrealdb-")):
             versions[component] = ["" if library.commit else library.version]
-    elif spec.client == "client-go":
+    elif spec.client == "client-go" and not spec.through_tidb:
         versions["client-go"] = [described.client.partition(" ")[2]]
     return versions

@@ -25,7 +25,7 @@ _SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the 
 _UNSEEN_READS: Final = frozenset(
     ("wrong-rows", "wrong-index", "wrong-sum", "stale-cache", "damaged-answer", "wrong-scan", "returned-key",
      "skipped-key", "lost-key", "lost-value", "damaged-value", "old-data-changed", "cold-key-changed",
-     "changed-snapshot")
+     "changed-snapshot", "inconsistent-data")
 )  # fmt: skip
 
 Report = Callable[[Results], None]

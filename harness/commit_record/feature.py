@@ -59,6 +59,8 @@ class RecordsCommits(RecordedCheck, LimitsSafePoint):
         """Refuse the runs whose commits cannot be recorded."""
         spec, option = self.spec, f"--{self.switch}"
         system_of(spec).require_tikv(option)
+        if spec.through_tidb:
+            raise UsageError(f"{option} does not work through TiDB, whose rows it cannot compare with the commits")
         if not traits_of(workload).has_transactions:
             raise UsageError(f"{option} is for transactions, and the workload {spec.workload} has none")
         if "pipelined" in (spec.commit, *(op.modes.get("commit") for op in spec.operations or ())):

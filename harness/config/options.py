@@ -373,6 +373,7 @@ class RunSpec(RunOptions):
         named_limits: those of ``--small-limits`` that the user gave; the run is unknown if the stores never met them.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
+        tidb_servers: the names of the cluster's TiDB servers, once the run is planned; see ``through_tidb``.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
         added_commits: whether the harness chose ``mixed`` for ``commit``, so that the run requires none of its ways.
         only_reports: whether rules and leaks fail the run only on request, as in the runs of 0.6.0 and older.
@@ -385,6 +386,7 @@ class RunSpec(RunOptions):
     accepted: tuple[KnownAnomaly, ...] = ()
     shipped: dict[str, tuple[str, ...]] | None = None
     server: str = ""
+    tidb_servers: tuple[str, ...] = ()
     needs_overlap: bool = False
     added_locks: bool = False
     added_commits: bool = False
@@ -394,6 +396,11 @@ class RunSpec(RunOptions):
     has_opening: bool = False
     named_limits: tuple[str, ...] = ()
     capabilities: tuple[str, ...] = ()
+
+    @property
+    def through_tidb(self) -> bool:
+        """Whether the clients send SQL to the cluster's TiDB servers. A running cluster shows that only in the plan."""
+        return self.uses_library and bool(self.tidb_servers or (self.docker and self.docker.tidb))
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:

@@ -142,6 +142,8 @@ class PaddedReads(Layer):
 class PaddedTxn(PaddedReads):
     """A transaction that pads the values that it writes, and removes the padding from the values that it reads."""
 
+    append = None  # SQL would extend a value behind its padding
+
     async def get_for_update(self, key: bytes) -> bytes | None:
         """Lock a key and read it."""
         return self._value(key, await self.inner.get_for_update(key))

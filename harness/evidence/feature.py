@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.tikv.table_rows import stored
 from quorumquake.harness.check.one_history import Check, acceptable_names
 from quorumquake.harness.check.parts import load_common
 from quorumquake.harness.config.capabilities.deep import DeepOptions
@@ -153,9 +154,11 @@ class MvccEvidence(Feature, SavesEvidence, ObservesEpochs, FollowsAnomalies, Lim
             return replace(capture, missing="only client-go can read them, and no run has built it yet")
         facilities = facilities_of(self.run.cluster)
         access = dataclasses.replace(Access.of(self.spec), names=facilities.names)
-        pads = bool(DeepOptions.read(self.spec).padded_to)
+        pads = bool(DeepOptions.read(self.spec).padded_to) and not self.spec.through_tidb  # a row has a header
         cold = self._cold_keys().values()
-        wanted = [mvcc.WantedKey(asked.key, asked.around, pads and asked.key not in cold) for asked in capture.keys]
+        wanted = [
+            mvcc.WantedKey(stored(asked.key), asked.around, pads and asked.key not in cold) for asked in capture.keys
+        ]
         found = await mvcc.read_records(self.run.cluster.pd_addresses, access, mvcc.RecordsQuery(wanted))
         keys = []
         for asked, read in zip(capture.keys, found.keys, strict=True):

@@ -8,6 +8,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
+lazy from quorumquake.cluster.facilities import StoreRecipe
 lazy from quorumquake.harness.history.epoch_recorder import EpochRecorder
 lazy from quorumquake.harness.history.history import History
 
@@ -29,6 +30,14 @@ class PreparesCluster(ABC):
     @abstractmethod
     async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
         """Prepare the cluster. The workload's regions begin at these keys."""
+
+
+class OpensStores(ABC):
+    """The feature that decides how the clients reach the data, and so under which keys the stores have it."""
+
+    @abstractmethod
+    async def prepare_stores(self, split_keys: Sequence[bytes]) -> StoreRecipe:
+        """Prepare a cluster that has started without splits, split its regions, and return how clients connect."""
 
 
 class OpensRecorder(ABC):

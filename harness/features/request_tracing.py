@@ -30,7 +30,7 @@ class RequestTracing(Feature):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.uses_library and spec.client != "tikv-client"
+        return spec.uses_library and spec.client != "tikv-client" and not spec.through_tidb
 
     def join(self) -> bool:
         if self.run.folder is None or not isinstance(self.run.workers, WorkerPool):

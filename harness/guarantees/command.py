@@ -19,6 +19,7 @@ from quorumquake.harness.config.library_facts import BeyondDriver
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name
+from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.guarantees.promises import DEEP_GUARANTEES, GUARANTEES, Guarantee
@@ -26,7 +27,7 @@ from quorumquake.harness.guarantees.verdict import judge_promise
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
-from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client
+from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client, with_tidb_of
 from quorumquake.harness.run.servers import options_of_topology
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.registry import ALL
@@ -222,16 +223,27 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
 
 def _why_unsupported(specs: Sequence[RunSpec]) -> str:
     """Return a sentence on why the workloads of a promise cannot run on this cluster; empty if they can."""
+    reasons = []
+    for spec in specs:  # ``_specs`` has accepted the user's options, so only the promise's options can be refused
+        workload = make_workload(spec.workload, spec.workload_options, "check")
+        if refusal := _refusal(spec, workload):
+            return refusal
+        try:
+            cluster = make_cluster(spec)
+        except NoSharedFolder as error:
+            return f"{error}."
+        if refusal := _refusal(with_tidb_of(cluster, spec), workload):
+            return refusal
+        reasons.append(why_unsupported(workload_class(spec.workload), cluster))
+    return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
+
+
+def _refusal(spec: RunSpec, workload: Workload) -> str:
     try:
-        for spec in specs:  # ``_specs`` has accepted the user's options, so only the promise's options can be refused
-            features_of(spec).refuse(make_workload(spec.workload, spec.workload_options, "check"))
+        features_of(spec).refuse(workload)
     except UsageError as error:
         return f"{error}."
-    try:
-        reasons = [why_unsupported(workload_class(spec.workload), make_cluster(spec)) for spec in specs]
-    except NoSharedFolder as error:
-        return f"{error}."
-    return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
+    return ""
 
 
 def _why_too_risky(guarantee: Guarantee, typed: Mapping[str, Any]) -> str:

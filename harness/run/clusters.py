@@ -178,6 +178,8 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
             raise UsageError(f"{servers.files_of('tikv')} {ONLY_RAW_KEYS}")
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
+    if cluster.layout.options.tidb and not cluster.shares_machine:  # only the proxy follows the tunnel to the engine
+        cluster.client_links.use_proxy()
     cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
     cluster.needs_clocks = changes_clocks(options.nemesis)
     cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in of_checks

@@ -33,6 +33,7 @@ from quorumquake.harness.feature.rare_hooks import (
     Observer,
     ObservesEpochs,
     OpensRecorder,
+    OpensStores,
     PreparesCluster,
     ProvesStalls,
     TakesSignals,
@@ -251,10 +252,12 @@ class LiveRun:
         await asyncio.to_thread(
             prepare_library, self._spec.client, partial(asyncio.get_running_loop().call_soon_threadsafe, step)
         )
-        if self._spec.cluster_choice.new_servers:
+        opener = self._run.features.find(OpensStores)
+        if self._spec.cluster_choice.new_servers and not opener:
             pool.warm_up(self._cluster.pd_addresses, facilities_of(self._cluster).routes, self._access())
         try:
-            await self._cluster.start(splits, step)
+            await self._cluster.start(() if opener else splits, step)
+            recipe = await opener.prepare_stores(splits) if opener else facilities_of(self._cluster).recipe
         except RegionsNotReady:
             clock, _ = self._start_clock()
             for feature in self._run.features.all(ProvesStalls):
@@ -266,14 +269,14 @@ class LiveRun:
             await feature.before_set_up(splits)
         step("starting the client processes")
         facilities = facilities_of(self._cluster)
-        if facilities.recipe:
-            await pool.start((), recipe=facilities.recipe)
+        if recipe:
+            await pool.start((), recipe=recipe)
         else:
             await pool.start(self._cluster.pd_addresses, routes=facilities.routes, access=self._access())
             step("connecting the clients")
             await pool.call("probe")
-            if self._hosts is not None:  # the first change of a cluster that is not ours
-                await self._hosts.occupy(splits, step)
+        if self._hosts is not None and (opener or not recipe):  # the first change of a TiKV that is not ours
+            await self._hosts.occupy(splits, step)
         step("writing the initial values")
         marking = marking_keys(self._spec, self._cluster, prefix_of(self._workload), self._run.warn)
         await self._marks.enter_async_context(marking)
@@ -373,7 +376,7 @@ def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], featu
     spec = plan.spec
     choice = plan.spec.cluster_choice
     collects = features_collect or COLLECT_GARBAGE in traits_of(plan.workload).needs
-    others_may_collect = choice.real_tikv and not choice.new_servers and not collects
+    others_may_collect = choice.real_tikv and not (choice.new_servers or collects or spec.through_tidb)
     return WorkerPool(
         plan.workload,
         plan.run_id,

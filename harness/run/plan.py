@@ -98,7 +98,7 @@ def plan_run(spec: RunSpec) -> Plan:
     """
     spec = with_credentials(spec)
     driver = driver_of(spec)
-    spec = dataclasses.replace(spec, library=driver.facts if driver else None)
+    spec = dataclasses.replace(spec, library=driver.facts if driver else None, tidb_servers=())
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     traits = traits_of(workload)
@@ -112,6 +112,9 @@ def plan_run(spec: RunSpec) -> Plan:
     quick_elections = any(feature.has_quick_elections for feature in features.all(TunesElections))
     cluster = make_cluster(spec, quick_elections=quick_elections, system=system)
     _require_support(spec, workload, cluster)
+    if (spec := with_tidb_of(cluster, spec)).through_tidb:
+        features = features_of(spec)
+        features.refuse(workload)
     spec = system.identify(spec, workload)
     set_modes(workload, spec)
 
@@ -137,6 +140,11 @@ def plan_run(spec: RunSpec) -> Plan:
     stored = dataclasses.replace(spec, needs_overlap=needs_overlap, capabilities=capabilities, **faults._asdict())
     trace_seed = system.start_traces(spec, workload, run_id)
     return Plan(stored, run_id, cluster, workload, selection, schedule, trace_seed, driver, notes=notes)
+
+
+def with_tidb_of(cluster: Cluster, spec: RunSpec) -> RunSpec:
+    """Return the spec with the TiDB servers of its cluster."""
+    return dataclasses.replace(spec, tidb_servers=tuple(facilities_of(cluster).tidb_addresses))
 
 
 def _chosen_faults(spec: RunSpec) -> FaultChoice:
@@ -196,7 +204,7 @@ def used_client(spec: RunSpec) -> str:
     """Return a phrase that names the client library or the server, such as `` with client-go 2.0.8``; or empty."""
     if not spec.uses_library:
         return system_of(spec).describe(spec)
-    return f" with {describe_library(spec.used_library)}"
+    return " through TiDB" if spec.through_tidb else f" with {describe_library(spec.used_library)}"
 
 
 def unused_modes(spec: RunSpec) -> str:

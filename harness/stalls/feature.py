@@ -15,6 +15,7 @@ from quorumquake.checkers.stalls.checker import NAME, StallChecker
 from quorumquake.checkers.stalls.explain import name_of, summary_of
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.tikv.table_rows import stored, stored_prefix
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
@@ -83,6 +84,11 @@ class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, Limits
         return creates_cluster(self.spec)
 
     @property
+    def _prefix(self) -> bytes:
+        """The prefix of the keys that the probes may write."""
+        return b"" if self._creates_cluster else stored_prefix(prefix_of(self.run.workload))
+
+    @property
     def _looks_first(self) -> bool:
         """Whether ``settle`` begins without writes. That takes time, which would change the history of each seed."""
         return not self.spec.simulated
@@ -124,10 +130,9 @@ class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, Limits
         if not self.spec.simulated and not build.is_available():
             self.run.warn(f"without Go {build.needed_go()}, the run cannot verify that regions and locks settle")
             return False
-        self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
         self._faults = FaultWatch()
         self._conditions = partial(self._faults.conditions_in, self.run)
-        self._keys = KeyWatch(self.run.workload)
+        self._keys = KeyWatch(self.run.workload, follows_failures=not self.spec.through_tidb)  # TiDB may be down
         self._prober: Prober | None = None
         self._watching = asyncio.Lock()
         self._is_settling = False
@@ -165,8 +170,9 @@ class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, Limits
     async def _open_probes(self, stack: contextlib.AsyncExitStack) -> Probes:
         if simulated := facilities_of(self.run.cluster).probes:
             return simulated()
-        end = self._prefix[:-1] + b"0" if self._prefix else b""  # "0" follows "/"
-        return await stack.enter_async_context(own_probes(self.run, keys=(self._prefix, end)))
+        start = prefix_of(self.run.workload)
+        keys = (stored(start), stored(start[:-1] + b"0")) if self._prefix else (b"", b"")  # "0" follows "/"
+        return await stack.enter_async_context(own_probes(self.run, keys=keys))
 
     @contextlib.contextmanager
     def _noting_failure(self) -> Iterator[None]:
@@ -184,7 +190,7 @@ class Stalls(RecordedCheck, ProvesStalls, NeedsSettling, PreparesCluster, Limits
     async def _watch(self, prober: Prober) -> None:
         cold = self.features.find(KeepsColdKeys)
         lone_key = cold.lone_key if cold else None
-        watch = Watch(prober, self._keys, prefix_of(self.run.workload), lone_key, self._is_under_fault)
+        watch = Watch(prober, self._keys, stored_prefix(prefix_of(self.run.workload)), lone_key, self._is_under_fault)
         async with self._watching:
             with self._noting_failure():
                 while not self._is_settling:

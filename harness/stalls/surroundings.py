@@ -8,6 +8,7 @@ from typing import Final
 
 from quorumquake.checkers.stalls.sweeps import LIBRARY_FAILURES
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.tikv.table_rows import stored
 from quorumquake.harness.config.capabilities.live import LiveOptions
 from quorumquake.harness.config.capabilities.stalls import StallOptions
 from quorumquake.harness.config.options import RunSpec
@@ -111,8 +112,9 @@ class KeyWatch:
         last_op: when a client last began or ended an operation.
     """
 
-    def __init__(self, workload: Workload) -> None:
+    def __init__(self, workload: Workload, *, follows_failures: bool = True) -> None:
         self._workload = workload
+        self._follows_failures = follows_failures
         self._traits = traits_of(workload)
         self._invoked: dict[int | str, int] = {}
         self._written: dict[bytes, None] = {}
@@ -127,10 +129,10 @@ class KeyWatch:
             return
         invoked = self._invoked.pop(op.process, op.time)
         names = self._traits.keys_used_by(op)[0] if op.is_regular else []
-        for key in filter(None, (self._traits.stored_key(name, op.epoch) for name in names)):
+        for key in map(stored, filter(None, (self._traits.stored_key(name, op.epoch) for name in names))):
             self._written[key] = self._written.pop(key, None)
             failing = self._failing.pop(key, None)
-            if op.type != OK and op.error_word in _NO_ANSWER:
+            if op.type != OK and op.error_word in _NO_ANSWER and self._follows_failures:
                 failing = self._failing[key] = failing or FailingKey(op.time)
                 failing.error = op.error_word
                 failing.invoked.append(invoked)
@@ -146,4 +148,4 @@ class KeyWatch:
 
     def keys(self) -> list[bytes]:
         """Return the keys to lock after the final reads."""
-        return sorted({*self._workload.keys()[:MOST_KEYS], *self._written, *self._failing})
+        return sorted({*map(stored, self._workload.keys()[:MOST_KEYS]), *self._written, *self._failing})

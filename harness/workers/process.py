@@ -22,7 +22,7 @@ from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, SENDING_PROCESS
-from quorumquake.cluster.api.store import COMMIT_DEADLINE
+from quorumquake.cluster.api.store import COMMIT_DEADLINE, STORE_NOTES
 from quorumquake.cluster.tikv.access_check import probe, read_one_key
 from quorumquake.cluster.tikv.clients.library import Openers, OpenStore, divided_openers, store_opener
 from quorumquake.cluster.tikv.pd.api import PdApi
@@ -262,6 +262,8 @@ class ClientProcess(Framed):
         SENDING_PROCESS.set(process.number)
         DONE_TO_REQUESTS.set(faults := [])
         NOTED_MISTAKES.set(mistakes := [])
+        notes: dict[str, Any] = {}
+        STORE_NOTES.set(notes)
         started = process.started = time.monotonic_ns()
         if self._own_work:
             process.turn.is_of_harness = self._own_work.includes(op, started)
@@ -269,7 +271,8 @@ class ClientProcess(Framed):
         process.started = 0
         process.task = None
         ended = time.monotonic_ns()
-        notes: dict[str, Any] = {REQUEST_FAULTS: [each.note() for each in faults]} if faults else {}
+        if faults:
+            notes[REQUEST_FAULTS] = [each.note() for each in faults]
         if mistakes:
             notes[CLIENT_MISTAKES] = msgspec.to_builtins(mistakes)
         if self._own_work:

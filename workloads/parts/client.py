@@ -370,7 +370,10 @@ class TxnClient:
 
         No wall clock is used, because PD's timestamps may stand still.
         """
-        return await self.store.current_timestamp() - (self.modes.get("staleness_ms", 0) << api.LOGICAL_BITS)
+        ts = await self.store.current_timestamp()
+        if staleness_ms := self.modes.get("staleness_ms", 0):
+            ts -= (staleness_ms << api.LOGICAL_BITS) + ts % getattr(self.store, "stale_step", 1)
+        return ts
 
     async def read_at[T](self, ts: int, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
         """Run ``body`` on the snapshot at ``ts``, read from the replicas that the operation wants."""

@@ -19,6 +19,7 @@ import msgspec
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.pd.locations import Location, distance, location_of
 from quorumquake.cluster.tikv.settings.disk_size import is_low_space
+from quorumquake.cluster.tikv.table_rows import key_of_row, stored
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.stored_keys import decode_key, encode_key
 from quorumquake.harness.system.aio import until
@@ -185,12 +186,12 @@ class PdApi:
         """Encode a client's key like the bounds of regions. In a keyspace, call ``regions`` or ``key_prefix`` first."""
         if self._key_prefix is None:
             raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
-        return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
+        return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + stored(key))
 
     def decode(self, bound: bytes) -> bytes:
         """Return the client's key at a bound of a region, which ``regions`` has returned."""
         prefix = self._key_prefix or b""
-        return bound if self.access.raw and not prefix else decode_key(bound).removeprefix(prefix)
+        return bound if self.access.raw and not prefix else key_of_row(decode_key(bound).removeprefix(prefix))
 
     # Queries.
 

@@ -53,7 +53,7 @@ class PdFaults:
 
         PD merges small regions an hour after their split, and a long run would go on in a single one.
         """
-        self._borders = list(keys)
+        self._borders = list(dict.fromkeys([*self._borders, *keys]))
         if keys and self._keeper is None:
             self._keeper = asyncio.create_task(self._keep_borders(), name="border watch")
 

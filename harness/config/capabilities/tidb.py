@@ -6,6 +6,8 @@ from quorumquake.harness.config.capabilities.declaration import Declaration
 
 DECLARATION: Final = Declaration(
     features=(
+        "harness.tidb.clients:SqlClients",
+        "harness.tidb.clients:TidbCheck",
         "harness.tidb.panics:Panics",
         "harness.tidb.servers:WithTidb",
     ),

@@ -68,6 +68,8 @@ def refuse(spec: RunSpec, workload: Payments) -> None:
         raise UsageError(f"{name} destroys its cluster, so it needs --cluster docker, which creates one for each run")
     if others := [f"--{option}" for option in _RULED_OUT if option in RUN and getattr(spec, RUN[option].field)]:
         raise UsageError(f"{name} does not go together with {listed(others)}")
+    if spec.through_tidb:
+        raise UsageError(f"{name} recovers only the stores, and not TiDB's own tables: omit --tidb")
     if spec.client != "client-go" or spec.docker.api_v2:
         raise UsageError(f"{name} needs --client client-go, and API version 1")
     if workload.options["accounts"] < _ACCOUNTS_OF_REGION * workload.options["regions"]:

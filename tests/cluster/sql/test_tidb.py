@@ -26,7 +26,7 @@ class Scripted:
         self.sent = []
         self.answers = {
             "SELECT @@tidb_current_ts": [[str(START_TS)]],
-            "SELECT @@tidb_last_txn_info": [['{"txn_scope":"global","commit_ts":99,"txn_commit_mode":"2pc"}']],
+            "SELECT @@tidb_last_txn_info": [[f'{{"start_ts":{START_TS},"commit_ts":99,"txn_commit_mode":"2pc"}}']],
         }
 
     async def fetch(self, statement, *_):
