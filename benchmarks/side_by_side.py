@@ -39,7 +39,7 @@ PROCESSES = 12
 SLICE_S = 20
 WARM_UP_S = 2
 GOAL = 0.95
-SERVERS = ("pd-server", "tikv-server", "postgres", "mariadbd", "mysqld")
+SERVERS = ("pd-server", "tikv-server", "tidb-server", "postgres", "mariadbd", "mysqld")
 
 Candidate = Callable[[str, str], None]  # gets the URL of the cluster and a folder
 
@@ -62,11 +62,11 @@ class Slice(msgspec.Struct):
     servers: float
 
 
-def run_benchmark(script: str, candidates: Mapping[str, Candidate], goal: str) -> int:
+def run_benchmark(script: str, candidates: Mapping[str, Candidate], goal: str, share: float = GOAL) -> int:
     """Run one of the candidates if the command line names it, otherwise compare ``harness`` with the others.
 
     Returns:
-        The exit code: 1 if the harness has less than ``GOAL`` of the throughput of the candidate ``goal``.
+        The exit code: 1 if the harness has less than this ``share`` of the throughput of the candidate ``goal``.
     """
     arguments = sys.argv[1:]
     if arguments and arguments[0].startswith("--"):
@@ -81,8 +81,8 @@ def run_benchmark(script: str, candidates: Mapping[str, Candidate], goal: str) -
             print(f"skipped: {failure}; tests/support/standin/images.sh makes the images")
             return 0
         whole = compare(list(candidates), max(1, seconds // SLICE_S), partial(measure, script, url, folder))
-    print(f"the goal is {GOAL:.0%} of {goal}")
-    return whole["harness"].ok < GOAL * whole[goal].ok
+    print(f"the goal is {share:.0%} of {goal}")
+    return whole["harness"].ok < share * whole[goal].ok
 
 
 def compare(names: Sequence[str], rounds: int, run: Callable[[str], Slice]) -> dict[str, Slice]:

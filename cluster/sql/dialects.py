@@ -125,6 +125,10 @@ class SqlDialect(ABC):
         """Return what the database reveals of the session's last commit."""
         return LastCommit()
 
+    def abort_of(self, error: SqlError) -> type[Aborted] | None:
+        """Return the class of an error that is among the ``aborts``."""
+        return self.aborts.get(error.code)
+
     def explain(self, error: SqlError, *, may_commit: bool) -> StoreError:
         """Return what an error means that is not among the ``aborts``. Its connection has been closed."""
         if may_commit:
@@ -256,6 +260,10 @@ class Tidb(Mysql):
         """Return the timestamps of the last commit, and the mode that TiDB really used."""
         rows = await connection.fetch("SELECT @@tidb_last_txn_info")
         return msgspec.json.decode(rows[0][0] or "{}", type=LastCommit)
+
+    def abort_of(self, error: SqlError) -> type[Aborted] | None:
+        """Return the class of an abort. The timeout of a fair lock has no number of its own."""
+        return LockTimeout if (error.code, str(error)) == (1105, "lock wait timeout") else super().abort_of(error)
 
     def explain(self, error: SqlError, *, may_commit: bool) -> StoreError:
         """Return what an error means. One on inconsistent data stays in the history even if the workload retries."""

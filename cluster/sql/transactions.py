@@ -157,7 +157,7 @@ class SqlTxn:
         try:
             return await self._request(request, *arguments)
         except SqlError as error:
-            if known := self._dialect.aborts.get(error.code):
+            if known := self._dialect.abort_of(error):
                 await self.rollback()
                 raise known(str(error)) from None
             self._end(reuse=False)

@@ -51,6 +51,7 @@ class TidbSession(msgspec.Struct, frozen=True):
         prefix: that of the workload's keys.
         table_id: TiDB's id of the table.
         mixes_fair_locks: whether half of the pessimistic transactions lock fairly.
+        has_followers: whether regions have several replicas. TiDB falls back to the leader without a word.
         pd_addresses, access: for client-go, which collects garbage.
     """
 
@@ -58,6 +59,7 @@ class TidbSession(msgspec.Struct, frozen=True):
     prefix: bytes = b""
     table_id: int = 0
     mixes_fair_locks: bool = False
+    has_followers: bool = True
     pd_addresses: tuple[str, ...] = ()
     access: Access = Access()
 
@@ -181,6 +183,8 @@ class TidbStore:
         """Begin a transaction on the first server that answers. Those that have just failed come last."""
         if self._limit_s() <= 0:
             raise UnavailableBeforeCommit("the deadline has passed")
+        if how.read_from == "follower" and not self.session.has_followers:
+            how = how._replace(read_from="leader")
         recent = _now() - AVOID_S
         *others, last = sorted(self._names, key=lambda name: max(self._stores.failed_at.get(name, recent), recent))
         for name in others:

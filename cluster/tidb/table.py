@@ -60,4 +60,6 @@ async def open_session(cluster: Cluster, access: Access, prefix: bytes, *, mixes
             raise EnvironmentFailure(f"{name} has another table {TABLE} than the others: is it of the same cluster?")
         table_id = found_id
     keep_in_table(prefix, table_id)
-    return TidbSession(servers, prefix, table_id, mixes_fair_locks, cluster.pd_addresses, access)
+    described = cluster.describe()
+    has_followers = described.get("max_replicas") != 1 and len(described.get("stores", ())) != 1
+    return TidbSession(servers, prefix, table_id, mixes_fair_locks, has_followers, cluster.pd_addresses, access)

@@ -41,7 +41,8 @@ def reads_section(reads: Mapping[str, ReadStatistics], spec: Mapping[str, Any]) 
     words = [f"{way} {_latency(own, 0.5)}" for way, own in by_way.items()]
     gist = f"median latency of the successes: {', '.join(words)}" if words else "no read succeeded"
     heads = [*_READ_HEADS, *(["in the clients' zone"] if zones else [])]
-    rows = [Row(_read_row(way, own, stores if zones else None)) for way, own in by_way.items()]
+    is_known = not spec.get("tidb_servers")  # TiDB does not say which store has answered
+    rows = [Row(_read_row(way, own, stores if zones else None, is_known=is_known)) for way, own in by_way.items()]
     tables = [Table(heads, rows, figures=range(1, len(heads)), caption=_CAPTION)]
     if zones:
         heads = _ZONE_HEADS if described.round_trips_ms else _ZONE_HEADS[:-1]
@@ -59,8 +60,8 @@ def _zones_in(spec: Mapping[str, Any]) -> tuple[Zones | None, _Described]:
         return None, _Described()
 
 
-def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | None) -> list[str]:
-    answers = sum(reads.stores.values())
+def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | None, *, is_known: bool) -> list[str]:
+    answers = sum(reads.stores.values()) if is_known else 0
     shares = [reads.served_as.get(way, 0) + reads.served_as.get(SAFE_TS, 0)]
     shares += [] if near is None else [sum(reads.stores.get(store, 0) for store in near if store is not None)]
     median = min(round(percentile(reads.stalenesses, 0.5)), reads.worst_staleness)  # a long run may round the median up
