@@ -69,6 +69,7 @@ nav:
   - Search for bugs: [search.md, fuzz.md, past-bugs.md, own-build.md]
   - Test your cluster: [own-cluster.md, kubernetes.md]
   - Test your code:
+      - own-program.md
       - write-a-workload.md
       - clients.md
       - write-a-driver.md

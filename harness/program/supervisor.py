@@ -87,7 +87,7 @@ def known_secrets(command: str, variables: Mapping[str, str]) -> set[str]:
     found |= {word[2:] for word in words if word.startswith("-p")}
     for text in (*words, *variables.values()):
         found.update(re.findall(r"[\w.-]:([^\s:/@]+)@", text))  # USER:PASSWORD@, in a URL or a DSN
-    return {line for value in found for line in value.splitlines() if len(line) >= _SHORTEST_SECRET}
+    return {line for value in found - {"true", "false"} for line in value.splitlines() if len(line) >= _SHORTEST_SECRET}
 
 
 class _Output:

@@ -7,11 +7,14 @@ from pathlib import Path
 
 import pytest
 
+import quorumquake as qq
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.program import feature
 from quorumquake.harness.records.program import PROGRAM, last_output
 from quorumquake.reports.timeline.orders import load_exits
 from tests.support.forked import quorumquake
+from tests.support.labs import until
 from tests.support.paces import until_enough
 from tests.support.processes import ends_within
 
@@ -142,3 +145,13 @@ def test_the_summary_of_a_gate_names_the_failed_command(standin, tmp_path):
     for text in (ran.stdout, (tmp_path / "pr.md").read_text()):
         assert "./check.sh" in text
     assert [path for path in tmp_path.glob("runs/**/*") if path.is_file() and b"hunter22" in path.read_bytes()] == []
+
+
+def test_the_commands_take_part_in_a_lab(standin, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    with qq.lab("bank", cluster=standin.url, rate=20, out=tmp_path, load="sleep 600", verify="true") as lab:
+        until(lambda: lab.view().totals.get("ok", 0) > 0)
+    ends = [(outcome.step, outcome.ending) for outcome in PROGRAM.read(lab.finished.folder)]
+    assert ends == [("first-verify", "exit"), ("load", "stopped"), ("verify", "exit")]
+    with pytest.raises(qq.UsageError, match="give --load and --verify yourself"):
+        invoke(["replay", str(lab.finished.folder.path)])
