@@ -11,24 +11,22 @@ from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.panic_words import split_backtrace
 
 PANICS: Final = "panics"
 PANIC: Final = "statement-panic"
+WORDS: Final = (b"panic", b"runtime error")  # each line that matters has one of them
 
-# A record of the log, in text or JSON, whose message tells of a panic.
-_RECORD: Final = re.compile(
-    r'^\[[^]]*\] \[(?:WARN|ERROR)\] \[[^]]*\] \["([^"]*panic[^"]*)"\]'
-    r'|^\{"level":"(?:WARN|ERROR)".*?"message":"([^"]*panic[^"]*)"'
+# An executor turns its panic into the error of the statement. The loop of the connection recovers all others.
+_FAILED: Final = "command dispatched failed"
+_MESSAGE: Final = re.compile(rf'(?:\.go:\d+\] \[|"message":)"({_FAILED}|connection running loop panic)"')
+_ERROR: Final = re.compile(r'(?:\[err=|,"err":)"((?:[^"\\]|\\.)*)')
+_OF_PANIC: Final = re.compile(
+    r"runtime error: |interface conversion: |assignment to entry in nil map"
+    r"|(?:\[ddl:-?\d+\])?(?:panic in handling DDL|Reorg worker panic)"
 )
-_OF_STATEMENT: Final = re.compile(r'\[conn=\d|"conn":\d|executor panicked|aggregation panicked')
-# TiDB also panics on purpose, to end a statement that is killed or needs too much memory. That is never an error
-# of Go's runtime, and has a known text if it reaches the loop of the connection.
-_LAST_RESORT: Final = "connection running loop panic"
-_ON_PURPOSE: Final = re.compile(r"\[executor:\d+\]|Out Of .{0,30}(?:Quota|Limit)")
-_OF_RUNTIME: Final = re.compile(r"runtime\.(?:goPanic|sigpanic|panic(?:mem|divide|dottype))")
-_ERROR: Final = re.compile(r'(?:\[|,")(?:err|error|recover|r)(?:=|":)"((?:[^"\\]|\\.)*)"')
-_FRAME: Final = re.compile(r"^\s+(\S+\.go:\d+)")
+# TiDB also panics on purpose, to end a statement that is killed or needs too much memory.
+_ON_PURPOSE: Final = re.compile(r"\[\w+:\d+\]|Out Of .{0,30}(?:Quota|Limit)")
+_PLACE: Final = re.compile(r"\\t(?![^\\]*runtime/\w+\.go)([^\\]+\.go:\d+)")
 
 
 class LoggedLine(NamedTuple):
@@ -58,25 +56,20 @@ class StatementPanics:
 
 def panic_in(line: str) -> str:
     """Return the error and the place of the panic of a statement that a line of the log tells of; else empty."""
-    record = _RECORD.search(line)
-    if record is None:
+    message, found = _MESSAGE.search(line), _ERROR.search(line)
+    if not message or not found:
         return ""
-    message = record[1] or record[2]
-    head, frames = split_backtrace(line)
-    error = found[1] if (found := _ERROR.search(head)) else message
-    is_of_runtime = error.startswith("runtime error: ") or any(map(_OF_RUNTIME.match, frames))
-    if not _OF_STATEMENT.search(head) or not (
-        is_of_runtime or (message == _LAST_RESORT and not _ON_PURPOSE.search(error))
-    ):
+    error = found[1].partition("\\n")[0]
+    if not _OF_PANIC.match(error) and (message[1] == _FAILED or _ON_PURPOSE.search(error)):
         return ""
-    # Each function that passes the panic on adds frames above those of its origin.
-    origin = max((at for at, frame in enumerate(frames) if frame.startswith("runtime.gopanic")), default=len(frames))
-    places = (place[1] for place in map(_FRAME.match, frames[origin:]) if place and "runtime/" not in place[1])
-    return printable(" at ".join(filter(None, (error[:200], next(places, "")))), 400)
+    # Each function that passes a panic on adds frames above those of its origin.
+    _, has_stack, frames = line.rpartition("\\nruntime.gopanic")
+    place = _PLACE.search(frames) if has_stack else None
+    return printable(error, 200) + (f" at {printable(place[1], 200)}" if place else "")
 
 
 def _anomaly(equal: list[LoggedLine]) -> Anomaly:
     node, time, panic = equal[0]
     again = f", and in {count(len(equal) - 1, 'later one')}" if equal[1:] else ""
-    text = f"{PANIC}: {node} recovered from a panic in a statement at {instant(time)}{again}: {panic}"
+    text = f"{PANIC}: the server {node} recovered from a panic in a statement at {instant(time)}{again}: {panic}"
     return Anomaly(PANIC, [], text, start_ns=time, end_ns=time, facts=Facts.of_crash(node, panic))

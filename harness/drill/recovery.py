@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api.drill import SLOW_SCORE, Watch
+from quorumquake.cluster.connections.tunnels import knock
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
@@ -96,7 +97,10 @@ class Recovery:
         readmitted: list[str] = []
         has_said = False
         while True:
-            if not blind:
+            asked = clock.now()
+            if catch_up.whole is None and (tidb := await self._starting_tidb(nodes)):
+                catch_up.behind_at, catch_up.why_not = asked, f"{tidb} does not accept connections yet"
+            elif not blind:
                 await catch_up.poll()
             why_not = catch_up.why_not or self._service.why_not_back(self._watch.regions, repair[1], clock.now())
             if not why_not and not is_last:
@@ -110,6 +114,16 @@ class Recovery:
                 has_said = True
                 self._run.watcher.say(f"waiting up to {LIMIT_NS // SECOND} s after {failure}, because {why_not}")
             await self._pause(_POLL_NS if catch_up.why_not else SECOND)
+
+    async def _starting_tidb(self, nodes: Sequence[str]) -> str:
+        """Return one of these nodes that is a TiDB with a closed port. It opens that when it has read the schema."""
+        for name, address in facilities_of(self._run.cluster).tidb_addresses.items():
+            host, _, port = address.rpartition(":")
+            with contextlib.suppress(TimeoutError):
+                if name not in nodes or await asyncio.wait_for(knock(host, int(port)), 1.0):
+                    continue
+            return name
+        return ""
 
     def _why_pd_is_not_back(self) -> str:
         watch = self._watch

@@ -10,7 +10,7 @@ from quorumquake.harness.core.op import STORM
 from quorumquake.harness.explore.rounds.choices import SMALL_LIMITS, OpenChoices, beyond_driver
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.order import RoundOrder
-from quorumquake.harness.explore.rounds.ruled_out import WITH_SETTINGS
+from quorumquake.harness.explore.rounds.ruled_out import WITH_SETTINGS, WITH_SQL
 from quorumquake.harness.explore.rounds.sort import Offer, Turn, leaves_load_open
 from quorumquake.harness.explore.rounds.tally import Recipe
 from quorumquake.harness.run.plan import Plan, plan_run
@@ -29,6 +29,7 @@ class Storms(DeepRun):
     name = STORM
     rank = 3
     title = "storms"
+    ruled_out_by = WITH_SQL
     theme_phrase = ""
     shortest_s = 90  # its programs take long to reach the states in which bugs show
     overhead_s = 50  # its last programs and its probes follow the time limit

@@ -2,6 +2,7 @@
 
 from quorumquake.harness.explore.rounds.choices import NOT_WITH_TABLE, beyond_driver
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
+from quorumquake.harness.explore.rounds.ruled_out import WITH_SQL
 from quorumquake.harness.explore.rounds.sort import Turn
 from quorumquake.harness.explore.rounds.sorts.guided import draw_guided
 from quorumquake.harness.explore.rounds.tally import Recipe
@@ -14,6 +15,7 @@ class Tables(DeepRun):
     name = TABLE
     rank = 9
     title = "the table"
+    ruled_out_by = WITH_SQL
     shortest_s = 60
 
     def can_draw(self, turn: Turn) -> bool:

@@ -2,7 +2,7 @@
 
 from typing import override
 
-from quorumquake.checkers.tidb.panics import LoggedLine, StatementPanics
+from quorumquake.checkers.tidb.panics import WORDS, LoggedLine, StatementPanics
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.records.results import Results
@@ -21,6 +21,6 @@ class Panics(Feature):
     def amend(self, results: Results, case: CheckCase) -> Results:
         logs = NodeLogs.open(case.folder) if case.is_whole and case.folder else None
         if logs and (servers := [node for node in logs.nodes if node.startswith("tidb")]):
-            lines = (LoggedLine(node, *line) for node in servers for line in logs.all_with(node, b"panic"))
+            lines = (LoggedLine(node, *line) for node in servers for line in logs.all_with(node, WORDS))
             results.verdicts.append(case.run_checker(StatementPanics(lines)))
         return results

@@ -80,10 +80,11 @@ class NodeLogs:
         """The nodes that have a log."""
         return list(self._files)
 
-    def all_with(self, node: str, word: bytes) -> Iterator[tuple[int, str]]:
-        """Read a node's whole log, and yield the time and the text of each line with this word. Raises OSError."""
+    def all_with(self, node: str, words: Collection[bytes]) -> Iterator[tuple[int, str]]:
+        """Read a node's whole log, and yield the time and the text of each line with a word. Raises OSError."""
         with open_regular(self._files[node]) as file:
-            for time, text in (_split(line) for line in iter(lambda: file.readline(_SIDE), b"") if word in line):
+            lines = iter(lambda: file.readline(_SIDE), b"")
+            for time, text in (_split(line) for line in lines if any(word in line for word in words)):
                 if time is not None:
                     yield time - self._epoch_ns, text
 

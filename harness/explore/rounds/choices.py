@@ -151,7 +151,9 @@ def draw_nemeses(stream: Stream, nemeses: Sequence[str], fixed: Sequence[str]) -
 
 
 def beyond_driver(given: Mapping[str, Any]) -> list[Any]:
-    """Return the workloads, and the values of options, that a run would refuse with the driver of the search."""
+    """Return the workloads, and the values of options, that a run would refuse with the search's driver or TiDB."""
+    if given.get("tidb"):
+        return [WEAK_READS, TABLE, RAW, "safe-ts"]
     choice = {name: given[name] for name in CLIENT if name in given}
     library = read_asked_run("bank", {**choice, "cluster": NEW_IN_DOCKER}, {}).options.library if choice else None
     if library is None:
@@ -175,8 +177,9 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
         choices = {name: values for name, values in choices.items() if name not in NOT_WITH_TABLE}
     if workload == RAW and given.keys().isdisjoint((*CLIENT, *WITH_STORE_SETTINGS)) and not _lacks_keyspaces(given):
         choices[API_VERSION] = (1, 2)
-    if given.get("commit") == "pipelined":  # this mode fixes the way to lock, and TiCDC does not support it
+    if given.get("commit") == "pipelined":  # this mode fixes the way to lock
         choices.pop("locks", None)
+    if given.get("commit") == "pipelined" or given.get("tidb"):
         choices.pop("change-feed", None)
     impossible = [*lacking, *too_new_modes(given)]
     if workload in (BANK, TABLE):  # each read needs all regions, so slow elections often leave too few operations

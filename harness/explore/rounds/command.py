@@ -71,7 +71,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
     """
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
-    typed = with_topology_read(typed)
+    typed = with_topology_read({name: value for name, value in typed.items() if (name, value) != ("tidb", 0)})
     with Search(typed, junit_file) as search:
         options, limits = search.options, search.limits(USUAL_LIMITS)
         time_limit = TimeLimit(limits.time_s)

@@ -1,4 +1,4 @@
-"""Says which rounds the user's own cluster rules out: its topology, its settings, and its size."""
+"""Says which rounds the user's own cluster rules out: its topology, its settings, its size, and its TiDB."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -8,10 +8,14 @@ from quorumquake.harness.core.text import listed
 WITH_SETTINGS: Final = ("topology", "kv-config", "pd-config", "set", "placement-rules", "pd-priorities")
 WITH_STORE_SETTINGS: Final = ("topology", "kv-config", "set")
 WITH_REPLICAS: Final = ("topology", "kv", "pd-config", "placement-rules")  # they decide how many replicas there are
+WITH_SQL: Final = ("tidb",)
 _OF_OPTIONS: Final = frozendict({
     "rounds with small limits": WITH_SETTINGS,
     "rounds with another API version": WITH_STORE_SETTINGS,
     "rounds with another number of replicas": WITH_REPLICAS,
+    "the workloads raw and weak-reads": WITH_SQL,
+    "the change feed": WITH_SQL,
+    "reads at a replica's safe timestamp": WITH_SQL,
 })
 
 

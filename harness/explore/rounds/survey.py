@@ -23,6 +23,7 @@ from quorumquake.harness.explore.rounds.deep_run import round_spec
 from quorumquake.harness.explore.rounds.order import RoundOrder
 from quorumquake.harness.explore.rounds.ruled_out import describe_ruled_out
 from quorumquake.harness.fuzz.lockstep import servers_of
+from quorumquake.harness.history.fault_table import DDL_OWNER
 from quorumquake.harness.records.changed_code import ChangedCode
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import offer_of, without_engine
@@ -99,6 +100,7 @@ def _possible_nemeses(sample: RoundOrder, spec: RunSpec) -> tuple[tuple[str, ...
     assert spec.docker is not None
     of_labels = (ZoneLoss.kind,) if spec.docker.topology else ()
     of_options = [name for sort in SORTS for name in sort.nemeses_for_all(spec)]
+    of_options += [DDL_OWNER] if spec.docker.tidb else []
     wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *of_options, *reserved_nemeses()))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     replicas = replicas_of(spec.docker)

@@ -16,6 +16,7 @@ from quorumquake.harness.explore.rounds.sorts.programs import FUZZ
 from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
+from tests.support.rounds import plan_round
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
@@ -77,3 +78,21 @@ def test_with_two_replicas_no_round_has_raft_faults(given):
     found = surveyed(given("topology.yaml", "max-replicas: 5", "max-replicas: 2"))
     assert "raft" not in found.nemeses
     assert any("raft" in note and "replicas" in note for note in found.notes)
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("given")
+def test_a_search_with_tidb_draws_only_rounds_that_a_run_accepts_and_names_the_others():
+    options = {"tidb": 2}
+    offer = surveyed(options)
+    assert "ddl-owner" in offer.nemeses
+    for left_out in ("programs", "single-requests", "storm", "table", "backups", "disaster", "raw", "has requests"):
+        assert any(left_out in note for note in offer.notes), left_out
+    tally = RoundsTally(1, None, options, nemeses=offer.nemeses, themes=offer.themes)
+    recipes = [draw_next(tally) for _ in range(30)]
+    assert (
+        {"bank", "focused", "guided"} <= {recipe.sort for recipe in recipes} <= {"bank", "focused", "guided", "outage"}
+    )
+    for recipe in recipes:
+        order = RoundOrder(1, recipe, 200, options)
+        assert plan_round(order, "unused").spec.through_tidb

@@ -13,7 +13,14 @@ from quorumquake.cluster.tikv.settings.varied import LOG_LIMIT, LONG_LOG, SHORT_
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.explore.rounds.choices import Choices, draw_seed, draw_values, open_options, too_new_modes
+from quorumquake.harness.explore.rounds.choices import (
+    Choices,
+    beyond_driver,
+    draw_seed,
+    draw_values,
+    open_options,
+    too_new_modes,
+)
 from quorumquake.harness.explore.rounds.deep_run import DeepRun
 from quorumquake.harness.explore.rounds.ruled_out import WITH_SETTINGS
 from quorumquake.harness.explore.rounds.sort import Turn
@@ -101,7 +108,8 @@ class Focused(DeepRun):
         kinds = _possible_kinds(turn)
         kind = kinds[(turn.tally.seed + turn.drawn) % len(kinds)]
         focus = FOCUSES[kind]
-        choices = {**open_options(_WORKLOAD, turn.given, ()), **_LOAD, **focus.options}
+        lacking = beyond_driver(turn.given)
+        choices = {**open_options(_WORKLOAD, turn.given, lacking), **_LOAD, **focus.options}
         del choices["staleness"]
         options = draw_values(turn.stream, choices, {})
         seed = draw_seed(turn.stream, focus.settings)
@@ -123,4 +131,10 @@ def _possible_kinds(turn: Turn) -> list[str]:
     """Return the kinds of faults that a round can repeat, with the release of TiKV and the available nemeses."""
     if "safe-ts" in too_new_modes(turn.given):
         return []
-    return [kind for kind, focus in FOCUSES.items() if {*focus.nemeses, *focus.needs} <= set(turn.nemeses)]
+    lacking = set(beyond_driver(turn.given))
+    return [
+        kind
+        for kind, focus in FOCUSES.items()
+        if {*focus.nemeses, *focus.needs} <= set(turn.nemeses)
+        and lacking.isdisjoint(focus.options.get("read-from", ()))
+    ]

@@ -11,6 +11,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.explore.rounds.choices import draw_limits, draw_nemeses
 from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.ruled_out import WITH_SQL
 from quorumquake.harness.explore.rounds.sort import Repeat, Sort, Turn
 from quorumquake.harness.explore.rounds.tally import Recipe, Round
 from quorumquake.harness.fuzz.trial import ProgramTrial
@@ -30,6 +31,7 @@ class Programs(Sort):
     rank = 5
     title = "programs of fuzz"
     trials = "programs"
+    ruled_out_by = WITH_SQL
     overhead_s = 25
 
     def can_draw(self, turn: Turn) -> bool:

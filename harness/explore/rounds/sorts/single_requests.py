@@ -33,7 +33,8 @@ class SingleRequests(Programs):
     name = "single-requests"
     rank = 2
     title = SINGLE_REQUESTS
-    ruled_out_by = (SMALL_LIMITS,)  # a store would refuse requests, drop locks or split regions by itself
+    # With small limits, a store would refuse requests, drop locks or split regions by itself.
+    ruled_out_by = (SMALL_LIMITS, *Programs.ruled_out_by)
     shortest_s = 60  # enough for most of the mutants that this sort finds
 
     def can_draw(self, turn: Turn) -> bool:

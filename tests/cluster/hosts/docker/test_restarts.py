@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.cluster.hosts import exits, servers
 from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.servers import Server
@@ -86,7 +87,7 @@ class Pd:
         return "pd1" if self.elects_after < 0 else None
 
 
-def made(monkeypatch, engine, pd=None):
+def made(monkeypatch, engine, pd=None, tidb=0):
     """A cluster with one member of PD and one store, and its restarts."""
     monkeypatch.setattr(exits, "RESTART_AFTER_NS", 0)
 
@@ -94,7 +95,7 @@ def made(monkeypatch, engine, pd=None):
         return engine.running.get(node.name, False)
 
     monkeypatch.setattr(Server, "answers", answers)
-    options = DockerOptions(pd=1, kv=1, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")
+    options = DockerOptions(pd=1, kv=1, tidb=tidb, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")
     cluster = DockerCluster(engine, ClusterLayout.of("test", options), "existing")
     cluster.api.leader = (pd or Pd()).leader
     return cluster
@@ -217,3 +218,19 @@ def test_a_wrong_configuration_is_reported_at_once(monkeypatch, line):
     with pytest.raises(EnvironmentFailure) as failure:
         check_start(made(monkeypatch, Engine(kv1=[line] * 50)), attempts=1)
     assert str(failure.value).endswith(line)
+
+
+def test_a_tidb_that_cannot_reach_pd_at_its_start_has_not_crashed_but_one_that_panics_later_has(monkeypatch):
+    fatal = '[FATAL] [terror.go:309] ["unexpected error"] [error="[pd] failed to get cluster id"] [stack="main.main"]'
+    engine = Engine(tidb1=[fatal, fatal])
+    cluster = made(monkeypatch, engine, tidb=1)
+    assert in_virtual_time(cluster.faults.start("tidb1")).measured["answers"]
+    assert ServerExits(in_virtual_time(cluster.find_exits(0))).judge([]).valid is True
+
+    # No poll has seen this process serve, so its log must show that.
+    engine.running["tidb1"] = False
+    engine.log = '[INFO] [server.go:315] ["server is running MySQL protocol"]\npanic: runtime error: index out of range'
+    engine._event("start", "tidb1")
+    engine._event("die", "tidb1", exitCode="2")
+    (crash,) = ServerExits(in_virtual_time(cluster.find_exits(0))).judge([]).anomalies
+    assert (crash.name, crash.about.node) == ("server-crash", "tidb1")
