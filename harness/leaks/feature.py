@@ -22,7 +22,7 @@ from quorumquake.harness.feature import CheckCase, Features, Stage, WatchesClust
 from quorumquake.harness.feature.services import NeedsSettling, needs_settling
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
-from quorumquake.harness.records.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
+from quorumquake.harness.records.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading, beside_tidb
 from quorumquake.harness.records.results import Results
 
 _SAMPLE_S: Final = 5.0
@@ -110,6 +110,7 @@ class LeakWatch(AdvisoryCheck, NeedsSettling):
         suspects: list[str] = []
         while not self.run.is_asked_to_stop():
             new = await self._holdings.read(self._now(), awaited, suspects)
+            new = list(map(beside_tidb, new)) if self.spec.through_tidb else new
             yield new
             for reading in new:
                 readings[reading.node].append(reading)

@@ -82,6 +82,13 @@ class Reading(msgspec.Struct, frozen=True, tag="reading", omit_defaults=True):
     oldest_s: int = 0
 
 
+def beside_tidb(reading: Reading) -> Reading:
+    """Return a reading without the requests in progress. TiDB never stops sending its own, so only a zero counts."""
+    busy = [name for name in (COMMANDS, WAITING_LOCKS) if reading.held.get(name)]
+    held = {name: amount for name, amount in reading.held.items() if name not in busy}
+    return msgspec.structs.replace(reading, held=held, unseen=reading.unseen | dict.fromkeys(busy, "TiDB was at work"))
+
+
 Entry = Usage | Idle | Reading
 USAGE: Final = Record[Entry]("usage.jsonl", Entry)
 

@@ -15,6 +15,11 @@ from tests.cluster.sim.clients import write
 from tests.support.sql.fake_tidb import FakeTidb
 
 MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed", "staleness": "1s"}
+BUGS = [
+    ("read-skips-lock", {}),
+    ("skip-write-conflict", {"workload": "append"}),
+    ("async-lock-skipped", {"commit": "async"}),
+]
 
 
 @pytest.fixture
@@ -171,6 +176,42 @@ def test_fair_locks_are_used_on_request_and_noted(tidb):
         return found
 
     assert on_cluster(work) == [("OFF", None), ("ON", True)]
+
+
+def test_garbage_collection_waits_for_open_transactions_and_silent_servers(tidb):
+    async def work(cluster, _):
+        store, other = cluster.store(""), cluster.store("")
+        txn = await other.begin("optimistic")
+        await asyncio.sleep(1)
+        now = await store.current_timestamp()
+        assert await store.collect_garbage(now) < txn.start_ts
+        await txn.rollback()
+        tidb.disturb = failing("", None, ["tidb2"])
+        with pytest.raises(errors.RefusedByServer, match="tidb2"):
+            await store.collect_garbage(now)
+        tidb.disturb = failing("no", None)
+        assert await store.collect_garbage(now) == now
+
+    on_cluster(work)
+
+
+def test_a_cluster_with_one_replica_shows_no_follower_read(monkeypatch):
+    FakeTidb(monkeypatch, has_followers=False)
+
+    async def work(cluster, _):
+        txn = await cluster.store("").begin("optimistic", read_from="follower")
+        await txn.get(b"a")
+        return [source.served_as for source in txn.read_sources]
+
+    assert on_cluster(work) == ["leader"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("bug", "options"), BUGS)
+def test_a_bug_of_the_stores_shows_in_the_sql_history(tidb, judged, bug, options):
+    results, _ = judged(bug=bug, seed=1, time_limit=3, nemesis="none", **options)
+    assert results.valid is False
+    assert tidb.sent.total()
 
 
 @pytest.mark.long

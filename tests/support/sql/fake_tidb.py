@@ -43,9 +43,9 @@ class FakeTidb:
 
     def store(self, cluster):
         self.cluster = cluster
-        store = self.stores()
-        store.collect_garbage = store.count_old_versions = store.compact = None  # they need client-go
-        return store
+        if "below" not in vars(self.stores):
+            self.stores.below = open_store(cluster, "below")
+        return self.stores()
 
     async def disturb(self, server, statement):
         pass
@@ -127,6 +127,9 @@ class Session(mysql.MysqlConnection):
                 return [[json.dumps({"for_update_ts": self.txn.for_update_ts})]]
             case ["SELECT", "@@tidb_last_txn_info"]:
                 return [[self._last_commit]]
+            case [*_, "information_schema.tidb_trx"]:
+                own = [each.txn.start_ts for each in self._tidb.connections if each.host == self.host and each.txn]
+                return [[min(own, default=None)]]
             case _:
                 raise AssertionError(statement)
         return []
