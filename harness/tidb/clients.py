@@ -15,7 +15,7 @@ from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.feature.rare_hooks import OpensStores
 from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import prefix_of
-lazy from quorumquake.cluster.tidb.table import open_session
+lazy from quorumquake.cluster.tidb.table import TABLE, open_session
 lazy from quorumquake.cluster.tikv.access import Access
 
 # By option and value.
@@ -58,6 +58,9 @@ class SqlClients(Feature, OpensStores):
         )
         if facilities.split_regions:
             await facilities.split_regions(split_keys, run.watcher.step)
+        if facilities.hosts:
+            table = f"{facilities.hosts.hosts_file.tidb_database}.{TABLE}"
+            run.watcher.say(f"the rows of this run will stay in the table {table}; drop it when no run uses it")
         return session.recipe()
 
 

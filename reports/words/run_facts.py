@@ -121,7 +121,7 @@ def _real_cluster(spec: Mapping[str, Any], stores: int) -> str:
 
 def _library(about: Mapping[str, Any], spec: Mapping[str, Any]) -> str:
     """Return the name of the run's client library, and in brackets why a release before 0.8.0 chose it, if it did."""
-    name = about.get("client", "")
+    name = "SQL through TiDB" if spec.get("tidb_servers") else about.get("client", "")
     reason = spec.get("client_reason")
     return f"{name} ({reason})" if reason else str(name)
 

@@ -53,7 +53,7 @@ def test_a_fault_of_client_go_is_refused(nemesis):
 
 @pytest.mark.long
 def test_a_deep_run_names_the_faults_that_it_lacks():
-    plan = plan_run(spec_of(deep=True, nemesis="all", time_limit="20m"))
+    plan = plan_run(spec_of(deep=True, nemesis="deep", time_limit="20m"))
     assert "SQL" in plan.skipped_faults["requests"]
     assert {"raft", "schedule"} <= set(plan.spec.nemesis)
     assert plan.spec.tidb_servers == ("tidb1", "tidb2")
