@@ -92,7 +92,7 @@ class ServerDisks:
 
     def unhindered(self, node: str) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context in which the node's disk is neither stalled nor slowed."""
-        return self.of(node).unhindered()
+        return self.of(node).unhindered() if node in self._disks() else contextlib.nullcontext()  # TiDB has none
 
     async def overflows(self, origin_ns: int) -> list[ServerExit]:
         """Return an entry for each disk that was ever found full without a fault, with times since ``origin_ns``."""

@@ -1,11 +1,14 @@
 """What a run through TiDB refuses, leaves out, and makes of TiDB's answers."""
 
+import asyncio
 import dataclasses
+from types import SimpleNamespace
 
 import pytest
 
 from quorumquake.checkers.kinds import RW_REGISTER
 from quorumquake.checkers.leaks.checker import standing_of
+from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
@@ -85,3 +88,11 @@ def test_the_own_commands_of_tidb_are_no_leak():
     assert standing_of(COMMANDS, readings, 1000).state == "leaked"
     assert standing_of(COMMANDS, list(map(beside_tidb, readings)), 1000).state == "unseen"
     assert standing_of(COMMANDS, [beside_tidb(Reading(0, "kv1", held={COMMANDS: 0}))], 1000).state == "released"
+
+
+def test_a_clock_fault_needs_no_disk_on_a_tidb():
+    async def change_clock():
+        async with ServerDisks(SimpleNamespace(), dict).unhindered("tidb1"):
+            return True
+
+    assert asyncio.run(change_clock())
