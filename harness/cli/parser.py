@@ -138,7 +138,7 @@ def _show_version(context: click.Context, parameter: click.Parameter, value: boo
     help="Show the version and exit.",
 )
 def cli() -> None:
-    """Test whether TiKV keeps its consistency promises while nodes crash, networks fail and clocks jump."""
+    """Test whether TiKV keeps its consistency guarantees while nodes crash, networks fail and clocks jump."""
 
 
 @cli.command(cls=GroupedCommand)
@@ -197,7 +197,7 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
 @JUNIT_OPTION
 @watchable()
 def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
-    """Search for faults and timings that break a promise.
+    """Search for faults and timings that break a guarantee.
 
     By default it searches the simulated cluster, and needs a WORKLOAD. With --cluster docker or --kv-binary it searches
     a real TiKV.
@@ -252,8 +252,8 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     """Search for short programs that break a real TiKV.
 
     Draws transactions over the calls of client-go, by default for a new cluster in Docker. It holds or loses single
-    requests, and shrinks each program that breaks a promise. With FILE, the program.json of a finding, it repeats that
-    program ten times.
+    requests, and shrinks each program that breaks a guarantee. With FILE, the program.json of a finding, it repeats
+    that program ten times.
 
     With --requests, it plays the clients itself, and chooses their timestamps. With --against, it also sends the same
     requests to a second build, and lists what has changed.
