@@ -1,0 +1,3 @@
+module quorumquake.invalid/standin/tidb
+
+go 1.27
