@@ -13,7 +13,8 @@ def layout_of(found: FoundCluster) -> ClusterLayout | None:
     """The layout of a cluster that exists; None if its network is missing or has no valid options."""
     with contextlib.suppress(msgspec.MsgspecError):
         options = msgspec.json.decode(found.options, type=DockerOptions)
-        return ClusterLayout(found.name, options, tuple(NodeSpec(*node) for node in found.nodes))
+        nodes = (NodeSpec(*node) for node in found.nodes)
+        return ClusterLayout(found.name, options, tuple(sorted(nodes, key=lambda node: node.role == "tidb")))
     return None
 
 
