@@ -40,6 +40,7 @@ _RECORDED: Final = (
     GC_VARIABLE,
     *CHECKING,
 )
+_SWITCHES: Final = frozendict({"1": "ON", "TRUE": "ON", "0": "OFF", "FALSE": "OFF"})
 _PROBE: Final = "SELECT COUNT(*) FROM mysql.tidb"  # ``SELECT 1`` would pass without the stores
 READY_S: Final = 300.0  # the system tables take 10 s on an idle machine, and minutes on a crowded one
 _ANSWER_S: Final = 30.0
@@ -117,8 +118,11 @@ async def _set_variable(sql: SqlConnection, name: str, value: Any) -> None:
         if error.code is None:
             raise
         raise UsageError(f"--set global.{name}: TiDB refuses it: {error}") from None
-    if changed := [row[2] for row in await sql.fetch("SHOW WARNINGS") if "deprecated" not in row[2]]:
-        raise UsageError(f"--set global.{name}: TiDB does not take the value as it is: {changed[0]}")
+    for _, _, warning in await sql.fetch("SHOW WARNINGS"):
+        wanted = str(value).upper()
+        is_in_force = (await _read_variables(sql)).get(name, "").upper() in (wanted, _SWITCHES.get(wanted))
+        if not is_in_force or "deprecated" not in warning:
+            raise UsageError(f"--set global.{name}: TiDB does not take the value as it is: {warning}")
 
 
 @contextlib.asynccontextmanager

@@ -102,7 +102,7 @@ class TikvCluster(HostCluster):
     async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:
         """Wait until the cluster serves, then split its regions and spread their leaders.
 
-        With ``boot``, first start PD and then the stores.
+        With ``boot``, first start PD, then the stores, and then the first TiDB.
 
         Raises:
             EnvironmentFailure: the cluster does not start.
@@ -123,6 +123,8 @@ class TikvCluster(HostCluster):
         await wait_until_ready(self.api, stores, check, is_new=boot)
         if boot and (split_keys or self.servers.of("tidb")):
             await wait_for_votes(self.api, self.facilities().timers().election_ms / 2 / 1000)  # the shortest timeout
+        for server in self.servers.of("tidb")[:1] if boot else ():
+            await server.order("start")  # it creates its system tables meanwhile
         warnings = [] if boot else await self._readmit_stores(on_step)
         self.facts |= {"start_warnings": warnings} if warnings else {}
         if self.arrangement and self.arrangement.rules:

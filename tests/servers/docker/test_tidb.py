@@ -112,6 +112,8 @@ def test_ddl_is_paused_from_the_first_upgraded_tidb_to_the_last(shell, programs,
             return steps
         finally:
             await cluster.stop()
+            if cluster._logs._kept:  # otherwise it warns during some later test
+                cluster._logs._kept.cleanup()
 
     assert [(step.verified, step.measured["version"]) for step in cluster.run(upgrade())] == [(True, "2.0.0")] * 2
     lines = sorted(line for log in shell.folder.glob("tidb?.log") for line in log.read_text().splitlines())
