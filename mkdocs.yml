@@ -56,6 +56,7 @@ nav:
   - Test a release:
       - docker.md
       - deep-runs.md
+      - tidb.md
       - topology.md
       - zones.md
       - guarantees.md

@@ -140,6 +140,8 @@ def read_fuzz_options(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     given: dict[str, Any] = {**defaults, **{name: typed[name] for name in typed if name in RUN | SERVERS}}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
+    if given.get("tidb"):
+        raise UsageError("fuzz calls the stores directly, so TiDB would take no part: omit --tidb")
     nemeses = tuple(typed.get("nemesis", ()))
     spec = RunSpec(workload="fuzz", **fields_of_run(given, {}) | {"nemesis": nemeses, "client": CLIENT_GO})
     require_fitting(spec)

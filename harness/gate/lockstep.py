@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.config.command_options import FUZZ
+from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
 from quorumquake.harness.config.options import RUN, SERVERS, run_options
 from quorumquake.harness.core.errors import UsageError
@@ -26,7 +27,7 @@ _KEYS: Final = frozendict({
     "kv": SERVERS["kv"],
 })
 # With small limits, a store refuses requests or splits regions by itself. Only faults need disks.
-_OF_RUNS: Final = {*SERVERS, "cluster", "keyspace", "known", "only-new"} - {"small-limits", "disks"}
+_OF_RUNS: Final = {*SERVERS, "cluster", "keyspace", "known", "only-new"} - {"small-limits", "disks", *OF_TIDB}
 _TIME_LIMIT_S: Final = 600.0
 
 
@@ -78,6 +79,8 @@ def plan_lockstep(table: Mapping[str, Any], versions: Sequence[str], of_runs: Ma
     if cluster_in(of_runs).kind != "docker":
         raise UsageError('[lockstep] needs cluster = "docker" below the line [options]')
     options = {"time-limit": _TIME_LIMIT_S} | {name: value for name, value in of_runs.items() if name in _OF_RUNS}
+    if "set" in options:  # its clusters have no TiDB
+        options["set"] = tuple(each for each in options["set"] if each.startswith(("tikv.", "pd.")))
     if of_runs.get("api-version") == 2:
         options.setdefault("keyspace", DEFAULT_KEYSPACE)
     options |= read_options(table, _KEYS, "[lockstep]: ", "key")

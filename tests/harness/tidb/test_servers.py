@@ -11,6 +11,8 @@ from quorumquake.cluster.facilities import facilities_of, notes_of
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.fuzz.command import read_fuzz_options
+from quorumquake.harness.gate.lockstep import plan_lockstep
 from quorumquake.harness.run.binaries import with_images
 from quorumquake.harness.run.clusters import make_cluster, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -176,6 +178,14 @@ def test_a_stored_run_cannot_turn_on_a_second_collector():
 def test_the_simulation_refuses_tidb():
     with pytest.raises(UsageError, match="--tidb needs --cluster docker"):
         make_spec("bank", tidb=1)
+
+
+def test_fuzz_refuses_tidb_and_the_lockstep_of_a_gate_runs_without_it():
+    given = {"cluster": "docker", "tidb": 2, "tidb-version": "v1", "set": ("pd.lease=5", "global.tidb_retry_limit=3")}
+    with pytest.raises(UsageError, match="omit --tidb"):
+        read_fuzz_options(given)
+    options = plan_lockstep({}, ["v8.5.4", "v8.5.8"], given, 1).options
+    assert (options["set"], "tidb" in options) == (("pd.lease=5",), False)
 
 
 def test_an_upgrade_plans_a_step_for_each_tidb_after_the_stores():
