@@ -14,7 +14,9 @@ _OF_SESSIONS: Final = frozendict({
     **dict.fromkeys(("tidb_enable_async_commit", "tidb_enable_1pc"), "--commit decides it for the workload"),
     **dict.fromkeys(("tidb_txn_mode", "tidb_pessimistic_txn_fair_locking"), "--locks decides it for the workload"),
     "tidb_replica_read": "--read-from decides it for the workload",
-    **dict.fromkeys(("transaction_isolation", "innodb_lock_wait_timeout", "tidb_retry_limit"), "the workload has its own value"),
+    **dict.fromkeys(
+        ("transaction_isolation", "innodb_lock_wait_timeout", "tidb_retry_limit"), "the workload has its own value"
+    ),
 })
 
 
