@@ -54,6 +54,7 @@ nav:
   - install.md
   - tutorial.md
   - Test a release:
+      - qualify.md
       - docker.md
       - deep-runs.md
       - tidb.md

@@ -22,6 +22,8 @@ class Part:
         why_alone: why its trials need the whole machine, even with ``--jobs``; empty if they do not.
         shows_progress: whether each trial shows its own progress, so that the suite must show none.
         has_stopped: ``judge`` sets it if no further trial may begin.
+        ends_at: the moment on the monotonic clock at which a trial that begins now is cut off. A part that has one
+            gets its trials one at a time, even in the simulation.
     """
 
     trials: Mapping[str, Trial] = frozendict()
@@ -30,12 +32,18 @@ class Part:
     why_alone = ""
     shows_progress = False
     has_stopped = False
+    ends_at = math.inf
 
     def announce(self) -> None:
         """Say what the trials will test."""
 
     def open(self) -> None:
         """Create the folder of the trials. This method may change the trials, so that they record there."""
+
+    def begin(self, name: str, trial: Trial) -> Trial | None:
+        """Return what to carry out for a trial whose turn has come; None leaves it out, without an outcome."""
+        del name
+        return trial
 
     def judge(self, name: str, outcome: RunOutcome) -> RunOutcome:
         """Return the outcome of a trial that has just ended, after the limits that each trial must keep."""

@@ -2,6 +2,7 @@
 
 import dataclasses
 import itertools
+import math
 from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import Executor
@@ -10,7 +11,7 @@ from pathlib import Path
 from quorumquake.harness.campaigns.loop import Counted, Source, carry_out
 from quorumquake.harness.campaigns.parts import Budget, Part, in_turn
 from quorumquake.harness.campaigns.processes import is_stopping, processes
-from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, TimedTrial, Trial, failed_outcome
 from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
@@ -43,7 +44,10 @@ class SuiteRunner(Source[RunOutcome]):
         self._is_simulated = all(
             isinstance(trial, RunTrial) and trial.spec.simulated for trial in self._trials.values()
         )
+        self._is_timed = any(part.ends_at < math.inf for part in parts)
         self._outcomes: dict[str, RunOutcome] = {}
+        self._failures: dict[str, RunOutcome] = {}  # of the trials that wait for another attempt
+        self._left_out: set[str] = set()
         self._waiting: deque[str] = deque()
         self._drawn: list[str] = []  # by their places in the present loop
 
@@ -66,20 +70,26 @@ class SuiteRunner(Source[RunOutcome]):
     def draw(self, worker: Worker) -> Trial | None:
         """Return the next waiting trial."""
         del worker
-        if not self._waiting:
-            return None
-        self._drawn.append(self._waiting.popleft())
-        trial = self._trials[self._drawn[-1]]
-        if self._keeps_data_once and self._has_data and isinstance(trial, RunTrial):
-            return dataclasses.replace(trial, spec=dataclasses.replace(trial.spec, no_keep_data=True))
-        return trial
+        while self._waiting:
+            name = self._waiting.popleft()
+            part = self._part_of[name]
+            if trial := part.begin(name, self._trials[name]):
+                self._drawn.append(name)
+                if self._keeps_data_once and self._has_data and isinstance(trial, RunTrial):
+                    trial = dataclasses.replace(trial, spec=dataclasses.replace(trial.spec, no_keep_data=True))
+                return TimedTrial(trial, part.ends_at) if part.ends_at < math.inf else trial
+            self._left_out.add(name)
+            if name in self._failures:
+                self._end(name, self._failures[name])
+        return None
 
     def record(self, place: int, outcome: RunOutcome, worker: Worker | None = None) -> Counted:
         """Record the outcome, or queue the trial again if its environment has failed and it has attempts left."""
         del worker
         name = self._drawn[place]
         if outcome.code == ExitCode.ENVIRONMENT and self._drawn.count(name) < self._attempts:
-            self._waiting.append(name)
+            self._failures[name] = outcome
+            self._waiting.insert(0 if self._is_timed else len(self._waiting), name)  # or others would take its time
         else:
             self._end(name, outcome)
         return Counted.ENDED
@@ -124,10 +134,10 @@ class SuiteRunner(Source[RunOutcome]):
         shared = [name for name in names if self._takes_slot(name)]
         for group, slots in ((shared, self._slots), ([name for name in names if name not in shared], ())):
             self._waiting, self._drawn = deque(group), []
-            workers = workers_of(executor, slots, MANY if self._is_simulated else 1)
+            workers = workers_of(executor, slots, MANY if self._is_simulated and not self._is_timed else 1)
             carry_out(self, workers, must_stop=lambda: is_stopping() or self._has_stopped())
             for name in group:
-                if name not in self._outcomes and not self._has_stopped():
+                if name not in (*self._outcomes, *self._left_out) and not self._has_stopped():
                     self._end(name, INTERRUPTED_OUTCOME)
 
     def _has_stopped(self) -> bool:

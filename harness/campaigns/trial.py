@@ -28,6 +28,7 @@ from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
 from quorumquake.harness.system import machine_clock
+from quorumquake.harness.system.cut_off import CutOff, current_cut_off
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from quorumquake.reports.run.warnings import warnings_of
 from quorumquake.reports.statistics.measures import harness_limit, measure, measure_writes
@@ -37,6 +38,7 @@ from quorumquake.reports.words.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.words.run_facts import planted_bug, run_facts
 from quorumquake.reports.words.verdicts import first_finding, headline, incident_summary, incident_words, summary
 
+CUT_OFF: Final = "The run was cut off"
 INTERRUPTED_OUTCOME: Final = RunOutcome(
     ExitCode.INTERRUPTED, "", "The run did not end", "The run was interrupted before its end."
 )
@@ -83,7 +85,7 @@ class RunTrial(Trial):
 
     def carry_out(self) -> RunOutcome:
         """Carry out the run, and sum it up."""
-        finished = self.run(plan_run(self.spec))
+        finished = self.run(msgspec.structs.replace(plan_run(self.spec), needs_report=_needs_report))
         if finished.code == ExitCode.INTERRUPTED:
             return msgspec.structs.replace(INTERRUPTED_OUTCOME, folder=str(finished.folder.path))
         results = finished.results
@@ -126,6 +128,31 @@ class RunTrial(Trial):
             crowding=results.crowding,
             planted=planted_bug(self.spec.bug, self.spec.workload_options) or msgspec.UNSET,
         )
+
+
+@dataclass(frozen=True)
+class TimedTrial(Trial):
+    """A trial that stops at a moment of the monotonic clock, as after Ctrl-C. Its headline is then ``CUT_OFF``.
+
+    An anomaly that it has found until then still counts.
+    """
+
+    trial: Trial
+    ends_at: float
+
+    def carry_out(self) -> RunOutcome:
+        """Carry out the trial until that moment."""
+        with CutOff(self.ends_at - machine_clock.monotonic()).in_force() as cut_off:
+            outcome = self.trial()
+        if cut_off.has_cut and outcome.code != ExitCode.ANOMALY:
+            return msgspec.structs.replace(outcome, code=ExitCode.INTERRUPTED, headline=CUT_OFF)
+        return outcome
+
+
+def _needs_report(results: Results, history: History) -> bool:
+    """Return False for a run that was cut off and found nothing: its time is over, and a report takes long."""
+    del history
+    return not current_cut_off().has_cut or bool(results.anomalies())
 
 
 def _info_errors(finished: Finished) -> dict[str, int]:

@@ -13,7 +13,7 @@ from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNI
 
 COMMANDS_BY_TASK: Final = frozendict({
     "Test TiKV": ("run", "lab", "explore", "past-bugs", "fuzz", "guarantees"),
-    "Judge a release": ("gate", "drill", "compare", "known"),
+    "Judge a release": ("qualify", "gate", "drill", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink", "bug-report"),
     "Prepare": ("doctor", "build-client", "list", "new", "cluster", "hosts", "keys", "test-driver"),
     "Search the simulation": ("selftest", "soak"),

@@ -28,6 +28,7 @@ from quorumquake.harness.cli.click_options import (
 )
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, MainCommand
+from quorumquake.harness.cli.qualify_parser import RESUME, qualify
 from quorumquake.harness.cli.setup_parser import build_client, doctor, hosts, keys, new
 from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
@@ -86,9 +87,11 @@ lazy from quorumquake.harness.explore.rounds import command as rounds_command
 lazy from quorumquake.harness.explore.simulated import command as simulated_command
 lazy from quorumquake.harness.fuzz import command as fuzz_command
 lazy from quorumquake.harness.gate import command as gate_command
+lazy from quorumquake.harness.gate.file import read_gate
 lazy from quorumquake.harness.guarantees import command as guarantees_command
 lazy from quorumquake.harness.isolation import command as isolation_command
 lazy from quorumquake.harness.past_bugs import command as past_bugs_command
+lazy from quorumquake.harness.qualify import command as qualify_command
 lazy from quorumquake.harness.selftest import command as selftest_command
 lazy from quorumquake.harness.selftest import soak as soak_command
 lazy from quorumquake.harness.test_driver import command as driver_command
@@ -305,13 +308,18 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     WATCH,
 )
 @CONFIG
+@RESUME
 @_suite_options
 @watchable(lambda file, **_: gate_command.out_of(file))
-def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) -> ExitCode:
+def gate(file: Path, typed: dict[str, Any], junit: Path | None, resume: Path | None, **given: Any) -> ExitCode:
     """Run everything that a release must pass.
 
     FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
+    if (content := read_gate(file)).qualify is not None:
+        return qualify_command.qualify(content, typed, junit, file=file, resume=resume, **given)
+    if resume:
+        raise UsageError(f"--resume needs a qualification, and {file} has no table [qualify]")
     return gate_command.run_gate(file, typed, junit, **given)
 
 
@@ -525,7 +533,7 @@ def list_(**options: Any) -> ExitCode:
     return list_command.list_(**options)
 
 
-for command in (*declared("commands"), new, doctor, build_client, hosts, keys, cluster):
+for command in (*declared("commands"), qualify, new, doctor, build_client, hosts, keys, cluster):
     cli.add_command(command)
 
 

@@ -8,6 +8,7 @@ import click
 
 from quorumquake.harness.cli.click_options import CONFIG, takes, with_shared
 from quorumquake.harness.cli.help_layout import Command, CommandGroup
+from quorumquake.harness.cli.qualify_parser import new_qualification
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
 from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.option_types import text
@@ -30,7 +31,7 @@ _RAW_KEYS: Final = frozendict({
 
 @click.group(cls=CommandGroup)
 def new() -> None:
-    """Create a workload, a scenario, the examples, or roles for Kubernetes."""
+    """Create a workload, a scenario, a qualification, or other files."""
 
 
 @new.command("workload")
@@ -53,6 +54,9 @@ def new_scenario(name: str) -> ExitCode:
     """
     click.echo(new_command.new_scenario(name, Path.cwd()))
     return ExitCode.VALID
+
+
+new.add_command(new_qualification)
 
 
 @new.command("k8s")

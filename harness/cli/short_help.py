@@ -120,6 +120,19 @@ SHORT_HELP: Final = frozendict({
             "--time-limit": "How long each run has load and faults.",
         },
     ),
+    "qualify": ShortHelp(
+        (
+            "qualify --topology topology.yaml --version v8.5.8 --budget 1h",
+            "qualify --topology topology.yaml --from v8.5.4 --dry-run",
+        ),
+        ("--topology", "--version", "--from", "--budget", "--limit", "--only-new", "--resume", "--dry-run"),
+        {
+            "--from": "The release that you run now.",
+            "--budget": "Time for everything.",
+            "--limit": "Bound for a failure's cost, such as 'down < 30s'.",
+            "--resume": "Continue from the finished runs in this folder.",
+        },
+    ),
     "gate": ShortHelp(
         ("gate gate.toml", "gate gate.toml --deep --only-new --junit junit.xml"),
         ("--deep", "--only-new", "--known", "--topology", "--junit", "--out"),
@@ -176,6 +189,10 @@ SHORT_HELP: Final = frozendict({
     "new scenario": ShortHelp(("new scenario store-dies",)),
     "new workload": ShortHelp(("new workload ticket-sales",)),
     "new k8s": ShortHelp(("new k8s shop --nemesis kill,partition", "new k8s shop --nemesis all"), ("--nemesis",)),
+    "new qualification": ShortHelp(
+        ("new qualification --topology topology.yaml --version v8.5.8",),
+        ("--topology", "--version"),
+    ),
     "new examples": ShortHelp(("new examples",)),
     "cluster": ShortHelp((
         "cluster up --name staging --version v8.5.8",

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from quorumquake.harness.config.image_names import BUILD
+from quorumquake.harness.config.image_names import BUILD, image_tag
 from quorumquake.harness.config.option_table import (
     DOCKER,
     Group,
@@ -157,6 +157,19 @@ class DrillOptions(Output):
 
 
 @dataclass(frozen=True, kw_only=True)
+class QualifyOptions:
+    """What ``quorumquake qualify`` has besides the options of a run."""
+
+    present: str = option(
+        "",
+        image_tag("from"),
+        "The release that you run now: test the upgrade from it, and measure its failures too.",
+        name="from",
+    )
+    budget_s: float = option("1h", DURATION, "Time for everything. A run that would exceed it is cut off.")
+
+
+@dataclass(frozen=True, kw_only=True)
 class IsolationOptions(Output):
     """What ``quorumquake isolation`` tests."""
 
@@ -264,6 +277,7 @@ OF_DRILLS_RUNS: Final = (
 )
 PAGE: Final = options_of(PageOptions)
 WATCH: Final = frozendict({name: PAGE[name] for name in ("watch", "port")})
+QUALIFY: Final = options_of(QualifyOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 FUZZ: Final = options_of(FuzzOptions)

@@ -102,6 +102,11 @@ def plan_gate(path: Path, gate: GateFile, typed: Mapping[str, Any], shared: Mapp
     )
 
 
+def all_options(gate: GateFile, typed: Mapping[str, Any], shared: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of all runs, also those of ``quorumquake.toml``. Raises UsageError."""
+    return _common_options(gate, {**shared_options(shared, _common_options(gate, typed)), **typed})
+
+
 def _common_options(gate: GateFile, typed: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of all runs, from the file and the command line."""
     common = read_options(gate.options, RUN | SERVERS)

@@ -34,6 +34,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
         options: options of ``quorumquake run`` for all runs.
         lockstep: options of ``quorumquake fuzz``, which tests the last version against the first if they are given.
         drill: options of ``quorumquake drill``, and its ``limits``; if they are given, each version gets a drill.
+        qualify: if it is given, the gate is a qualification, which ``harness/qualify/`` carries out.
     """
 
     workloads: list[str] = []
@@ -48,6 +49,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     require: list[str] = []
     lockstep: dict[str, Any] | None = None
     drill: dict[str, Any] | None = None
+    qualify: dict[str, Any] | None = None
 
 
 def read_gate(path: Path) -> GateFile:

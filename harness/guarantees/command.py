@@ -88,6 +88,10 @@ class Promises(Part):
     def _runs(self) -> Iterator[tuple[str, RunSpec]]:
         return (run for specs in self._specs.values() for run in specs.items())
 
+    def why_not(self, name: str) -> str:
+        """Return why a promise has no run on this cluster; empty if it has one."""
+        return "" if name in self._specs else next(row.reason for row in self._rows if row.name == name)
+
     def announce(self) -> None:
         """Say what will be tested, with which configuration, and why a promise has no run."""
         specs = [spec for _, spec in self._runs()]

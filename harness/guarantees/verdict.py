@@ -1,5 +1,6 @@
 """Judges a promise by the outcomes of its runs."""
 
+import os
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -17,11 +18,11 @@ from quorumquake.reports.words.known import known_labels
 
 def judge_promise(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[RunOutcome], folder: Path) -> None:
     """Fill the row of a promise with its verdict and its faults. It names the runs relative to ``folder``."""
-    row.runs = [str(Path(outcome.folder).relative_to(folder)) for outcome in outcomes if outcome.folder]
+    row.runs = [os.path.relpath(outcome.folder, folder) for outcome in outcomes if outcome.folder]
     row.faults = dict(sum((Counter(outcome.faults) for outcome in outcomes), Counter()))
     own = Counter({kind: sum(outcome.info_errors.get(kind, 0) for outcome in outcomes) for kind in WORKLOAD_FAULTS})
     verified = Counter(row.faults) + own
-    row.fault_words = _in_words(verified)
+    row.fault_words = faults_in_words(verified)
     row.assumed = list(dict.fromkeys(phrase for outcome in outcomes for phrase in outcome.assumed))
     row.versions = effort_facts(outcomes).get("versions", "")
     row.known = known_labels([known for outcome in outcomes for known in outcome.known])
@@ -41,7 +42,7 @@ def _wording(kind: str) -> Wording:
     return WORKLOAD_FAULTS.get(kind) or wording_of(kind)
 
 
-def _in_words(faults: Mapping[str, int]) -> str:
+def faults_in_words(faults: Mapping[str, int]) -> str:
     """Say how many faults there were, the most frequent first: ``3 crashes, 1 network failure``."""
     numbers: Counter[Wording] = Counter()
     for kind, number in faults.items():

@@ -16,7 +16,7 @@ LONGEST_TEXT: Final = 4_000  # characters; only hostile input is longer, and the
 
 type Mark = Literal["", "good", "bad", "unsure", "dim"]
 
-_GOOD: Final = ("valid", "holds", "holds, without faults", "held", "verified", "better")
+_GOOD: Final = ("valid", "holds", "holds, without faults", "held", "verified", "better", "passed")
 _BAD: Final = ("anomaly", "broken", "broken limit", "failed", "worse")
 _NEUTRAL: Final = ("not applicable", "equal", "not judged")
 
@@ -208,6 +208,7 @@ class Document:
         footer: the last line of the first screen, which says where the rest is.
         bugs: the known bugs that texts mention. The page links them, and adds our own reports on them.
         has_loss: the verdict is valid although data was lost, so the page is not green.
+        has_cover: on paper, all up to the signature is set densely, so that it fits the first page.
     """
 
     headline: str
@@ -220,6 +221,7 @@ class Document:
     footer: str = ""
     bugs: Sequence[Recognition | None] = ()
     has_loss: bool = False
+    has_cover: bool = False
 
 
 def verdict_text(verdict: str) -> Text:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 
 LEASE: Final = "raftstore.raft-store-max-leader-lease"
+USUAL_LEASE: Final = "9s"  # TiKV's default
 TICK: Final = "raftstore.raft-base-tick-interval"
 ELECTION_TICKS: Final = "raftstore.raft-election-timeout-ticks"
 HEARTBEAT_TICKS: Final = "raftstore.raft-heartbeat-ticks"
@@ -42,6 +43,6 @@ def longest_safe_lease_ms(settings: Table) -> int:
 def why_no_drift(settings: Table) -> str:
     """Return why a drift of clocks could make a correct TiKV with these settings read stale data; else nothing."""
     longest_ms = longest_safe_lease_ms(settings)
-    if duration_ms(settings, LEASE, "9s") <= longest_ms:
+    if duration_ms(settings, LEASE, USUAL_LEASE) <= longest_ms:
         return ""
     return f'the lease of the stores allows no drift; it needs {LEASE} = "{longest_ms}ms" or less'

@@ -160,12 +160,12 @@ class _Stopwatch(Watcher):
 def _may_have_findings(results: Results, history: History) -> bool:
     """Return False if the search is sure to discard the folder of a round, so that a report would be in vain."""
     if current_cut_off().has_cut:
-        return bool(findings_of(_as_cut_off(results)))
+        return bool(findings_of(as_cut_off(results)))
     has_fault = any(fault.verified for fault in faults_of(history))
     return results.exit_code != ExitCode.VALID or bool(results.only_reported()) or not has_fault
 
 
-def _as_cut_off(results: Results) -> Results:
+def as_cut_off(results: Results) -> Results:
     """Return the results of a run that was cut off: interrupted, unless it has failed or seen something wrong.
 
     That includes a run that had only its wait for leaks left.
@@ -186,7 +186,7 @@ def _as_cut_off(results: Results) -> Results:
 def summarise_run(order: RoundOrder, finished: Finished) -> Round:
     """Return the verdict of a round's run, its findings and what it reached. The times are left at 0."""
     is_cut_off = current_cut_off().has_cut
-    results = _as_cut_off(finished.results) if is_cut_off else finished.results
+    results = as_cut_off(finished.results) if is_cut_off else finished.results
     verified = [fault for fault in faults_of(finished.history) if fault.verified]
     proved = names_of(fault.kind for fault in verified)
     counts = results.reach.counts if results.reach else {}

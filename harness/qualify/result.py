@@ -1,0 +1,206 @@
+"""Makes the result of a qualification from what its steps have shown."""
+
+import os
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.announcements import skipped_faults
+from quorumquake.harness.campaigns.trial import CUT_OFF
+from quorumquake.harness.config.deployment import Deployment
+from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.harness.guarantees.verdict import faults_in_words
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.qualify.agenda import Agenda, Done
+from quorumquake.harness.qualify.differences import differences, features_of
+from quorumquake.harness.qualify.steps import Step
+from quorumquake.harness.records.bug_conditions import concerns
+from quorumquake.harness.records.release_bugs import Build, known_bugs
+from quorumquake.harness.run.plan import Plan
+from quorumquake.harness.stored.spec import read_description
+from quorumquake.reports.campaigns.many_runs import reported_phrase
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.in_suite import DrillConclusion
+from quorumquake.reports.drill.lines import load_words
+from quorumquake.reports.drill.result import DrillResult
+from quorumquake.reports.guarantees.views import PromiseTable
+from quorumquake.reports.qualify.result import NOT_TESTED, Check, Qualification
+from quorumquake.reports.words.release_bugs import build_in, builds_of
+from quorumquake.reports.words.run_facts import DATE, merged_facts, planted_bug, run_facts
+
+_REASON: Final = 420  # characters
+_MARGIN: Final = 1.1  # of a budget that we propose
+
+
+def qualification(agenda: Agenda, topology: Deployment | None, present: str, lacking: Sequence[str]) -> Qualification:
+    """Return the result. ``topology`` is as the user wrote it; ``lacking`` is what an edited plan does not require."""
+    plan = agenda.done[0].step.plans[0]
+    own = [done for done in agenda.done if done.step.topic != "present"]
+    runs = [run for done in own for run in done.runs.values()]
+    folders = _folders([done for done in own if done.step.topic != "upgrade"])
+    checks = [_check(done, agenda) for done in agenda.done]
+    left_s = sum(check.needs_s for check in checks)
+    result = Qualification(
+        decision="passed",
+        code=ExitCode.VALID,
+        release="".join(plan.spec.releases),
+        present=present,
+        planted=planted_bug(plan.spec.bug, plan.spec.workload_options),
+        accepted=list(dict.fromkeys(_accepted(runs))),
+        differences=[*differences(plan), *_conditions(plan, folders, checks)],
+        tested=_tested(plan, topology, folders),
+        images=_images(_folders(agenda.done)),
+        checks=checks,
+        bugs=concerns(known_bugs(_builds(plan, folders)), features_of(plan, topology)),
+        gaps=list(_gaps([done.step for done in own if done.step.is_required], present)),
+        not_required=list(lacking),
+        budget_s=agenda.budget_s,
+        took_s=agenda.spent_s,
+        more_s=left_s and _MARGIN * (left_s + agenda.ending_s),
+    )
+    if not (deciding := result.deciding):
+        return result
+    if deciding[0].state == "failed":
+        return replace(result, decision="failed", code=ExitCode.ANOMALY)
+    # An error or a signal keeps its own exit code.
+    codes = [run.code for done in own if done.step.is_required for run in done.runs.values() if run.headline != CUT_OFF]
+    return replace(result, decision="not enough evidence", code=worst_code([ExitCode.UNKNOWN, *codes]))
+
+
+def _folders(steps: Sequence[Done]) -> list[RunFolder]:
+    return [RunFolder(Path(run.folder)) for done in steps for run in done.runs.values() if run.effort]
+
+
+def _check(done: Done, agenda: Agenda) -> Check:
+    step, runs = done.step, list(done.runs.values())
+    drills = [each.drill for each in done.conclusions.values() if isinstance(each, DrillConclusion)]
+    promises = [row for each in done.conclusions.values() if isinstance(each, PromiseTable) for row in each.rows]
+    lacks_time = done.state == NOT_TESTED and not step.why_not and not done.is_whole
+    remarks = [
+        *(phrase for run in runs for phrase in run.assumed),
+        *(reported_phrase(finding) for run in runs for finding in run.reported or ()),
+        *(f"no time for the faults {listed(run.left_out)}" for run in runs if run.left_out),
+        *("the machine was crowded, which lengthens times" for run in runs if run.crowding),
+    ]
+    return Check(
+        step.topic,
+        step.name,
+        step.title,
+        step.is_required,
+        done.state,
+        reason="" if done.state == "passed" else printable(_reason(done), 2 * _REASON),
+        needs_s=agenda.expected_s(step) if lacks_time else 0.0,
+        through="TiDB" if any(spec.docker and spec.docker.tidb for spec in step.specs) else "",
+        operations=sum(run.effort.ok for run in runs if run.effort),
+        faults=promises[0].fault_words
+        if promises
+        else faults_in_words(sum((Counter(run.faults) for run in runs), Counter())),
+        remarks=list(dict.fromkeys(remarks)),
+        runs=[os.path.relpath(run.folder, agenda.folder) for run in runs if run.folder],
+        limits=list(step.part.limit_outcomes(done.runs)) if done.is_whole else [],
+        drill=_seen_from(agenda.folder, drills[0]) if drills and (done.is_whole or done.state == "failed") else None,
+    )
+
+
+def _seen_from(folder: Path, drill: DrillResult) -> DrillResult:
+    """Return a drill whose runs are relative to the folder of the page."""
+    paths = [run.folder and os.path.relpath(Path(drill.folder, run.folder), folder) for run in drill.repeats]
+    return replace(drill, repeats=[replace(run, folder=path) for run, path in zip(drill.repeats, paths, strict=True)])
+
+
+def _reason(done: Done) -> str:
+    if done.step.why_not:
+        return done.step.why_not
+    runs = list(done.runs.values())
+    worst = next((each for each in (*runs, *done.conclusions.values()) if each.code == done.code), None)
+    if done.is_suspicious and done.state != "failed" and worst and worst.code == ExitCode.INTERRUPTED:
+        return "It was cut off after it had seen something that may be wrong; `quorumquake report` shows its run."
+    if worst is None or (done.code == ExitCode.VALID and not done.is_whole):
+        return "The budget had no room for it."
+    if worst.code == ExitCode.INTERRUPTED:
+        is_cut_off = any(run.headline == CUT_OFF for run in runs)
+        return "It was cut off to keep the budget." if is_cut_off else "The command was interrupted."
+    known = dict.fromkeys(each.recognised.sentence for each in worst.findings if each.recognised)
+    summary = printable(worst.summary, _REASON).removesuffix(".")
+    head = "" if worst.headline in summary or isinstance(worst, PromiseTable) else f"{worst.headline}. "
+    is_known = worst.findings and all(each.match for each in worst.findings)
+    advice = ["With --only-new, a qualification accepts this known bug."] if is_known else []
+    return " ".join([*known, *advice, f"{head}{summary}."])
+
+
+def _accepted(runs: Sequence[RunOutcome]) -> Iterator[str]:
+    for entry in (entry for run in runs for entry in run.known if entry.covers):
+        where = f" ({entry.label})" if entry.link.startswith("http") else ""
+        yield printable(f"{entry.anomaly} until {entry.until} ({entry.label})" if entry.until else entry.text + where)
+
+
+def _described(folder: RunFolder) -> Mapping[str, Any]:
+    description = read_description(folder)
+    return description if isinstance(description, Mapping) else {}
+
+
+def _conditions(plan: Plan, folders: Sequence[RunFolder], checks: Sequence[Check]) -> Iterator[str]:
+    """Yield the differences that no topology has: the machine, the load, and what the other runs change."""
+    if plan.spec.simulated:
+        return
+    machine = next((found for folder in folders if (found := _described(folder).get("machine"))), {})
+    size = f" with {machine['cpus']} cores and {machine['memory']}" if machine.keys() >= {"cpus", "memory"} else ""
+    delay = "" if plan.spec.zones else ", with no delay between zones"
+    loads = [load_words(check.drill.repeats).get("load") for check in checks if check.drill and check.topic == "drill"]
+    load = f" The drill had {loads[0]}." if loads and loads[0] else ""
+    yield f"All servers shared one machine{size}{delay}, and had little data.{load}"
+    direct = "Deep runs, guarantees and past bugs use no TiDB. " if plan.spec.docker and plan.spec.docker.tidb else ""
+    yield f"{direct}Deep runs and past bugs change buffers and timers, to reach rare states quickly."
+    if others := sorted({build.component for build in _builds(plan, folders) if not build.is_release}):
+        yield f"The tested {listed(others)} is no release that we know, but a hotfix, a nightly or an own build."
+
+
+def _tested(plan: Plan, topology: Deployment | None, folders: Sequence[RunFolder]) -> dict[str, str]:
+    facts = merged_facts(map(run_facts, folders))
+    versions = dict.fromkeys(
+        phrase for folder in folders for phrase in run_facts(folder).get("versions", "").split(", ")
+    )
+    found = {name: facts.get(name, "") for name in ("name", "note", DATE)} | {"versions": ", ".join(versions)}
+    if servers := plan.spec.docker:
+        zones = len(set(servers.labels.zones.values())) if servers.labels else 0
+        sizes = [f"{servers.pd} PD", count(servers.kv, "store"), *([f"{servers.tidb} TiDB"] if servers.tidb else [])]
+        where = f" in {count(zones, 'zone')}" if zones else ""
+        replicas = f", {count(servers.replicas, 'replica')}" if servers.replicas else ""
+        source = f", from {Path(topology.file).name}" if topology else ""
+        found["cluster"] = f"{listed(sizes)}{where}{replicas}, in Docker{source}"
+    return {name: text for name, text in found.items() if text}
+
+
+def _images(folders: Sequence[RunFolder]) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
+    for about in map(_described, folders):
+        for source in (about, about.get("upgrade") or {}):
+            for role, image in source.get("images", {}).items():
+                digest = source.get(f"{role}_image_id")
+                if digest and digest not in found.setdefault(image, []):
+                    found[image].append(digest)
+    return found
+
+
+def _builds(plan: Plan, folders: Sequence[RunFolder]) -> list[Build]:
+    """Return the builds that the servers have reported, or else those that the tags of the images name."""
+    reported = list(dict.fromkeys(build for folder in folders for build in builds_of(folder)))
+    if reported or (servers := plan.spec.docker) is None:
+        return reported
+    tag = servers.version
+    return [
+        build_in("TiKV", tag, (), f"{servers.kv_image}:{tag}"),
+        build_in("PD", tag, (), f"{servers.pd_image}:{tag}"),
+    ]
+
+
+def _gaps(required: Sequence[Step], present: str) -> Iterator[str]:
+    for phrase in skipped_faults(required[0].plans):
+        yield f"These faults: {phrase}."
+    if not present:
+        yield "The upgrade from your present release: give --from."
+    yield "Your own application, and disasters such as the loss of a majority: see `quorumquake drill`."

@@ -1,0 +1,255 @@
+"""The document of a qualification. Its first printed page is enough to decide, and links to the evidence."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from quorumquake.harness.core.grouping import group_by
+from quorumquake.harness.core.text import abridged, count, listed, lower_first
+from quorumquake.harness.records.bug_conditions import Concern
+from quorumquake.harness.records.release_bugs import bug_list
+from quorumquake.reports.document.model import (
+    Block,
+    Bullets,
+    Case,
+    Document,
+    Fact,
+    Level,
+    Note,
+    Paragraph,
+    Row,
+    Section,
+    Signature,
+    Table,
+    Text,
+    Words,
+    facts,
+)
+from quorumquake.reports.drill.lines import Cell, Line
+from quorumquake.reports.qualify.evidence import BUGS, anchor_of, evidence, failures, row_anchor
+from quorumquake.reports.qualify.result import NOT_TESTED, Check, Qualification, minutes
+
+_REASONS: Final = 3  # on the first page
+_BUGS: Final = 16
+_NAMES: Final = 5
+_DIGEST: Final = len("sha256:") + 12
+_GRAVEST_FIRST: Final = ("lost data", "lost write", "wrong data", "wrong read", "crash", "outage", "stall")
+_COSTS: Final = frozendict({"lost": "payments lost", "down": "writes down", "failed": "payments failed"})
+_TOPICS: Final = frozendict({
+    "guarantee": "guarantee",
+    "rows": "failure",
+    "workload": "workload",
+    "past bug": "past bug",
+    "seed": "more seed",
+})
+
+
+def qualification_document(result: Qualification, page: str) -> Document:
+    """Return the document. It has no path but ``page``, which only the screen shows, and no command of the user."""
+    signature = Signature([] if result.is_simulated else [f"Deploy {result.release}", "Do not deploy"])
+    blocks = [
+        Paragraph(_lead(result), lines=5),
+        *_reasons(result),
+        Section("How the test differs from your cluster", [Bullets(result.differences)], level=Level.SUMMARY),
+        Section("What was tested", list(_tested(result))),
+        Section(f"What a failure costs{' in the simulation' if result.is_simulated else ''}", [_costs(result)]),
+        Section("Known bugs that concern you", list(_bugs(result.bugs)), level=Level.SUMMARY),
+        Section("Not tested", list(_not_tested(result))),
+        Section("", [signature]),
+        *evidence(result),
+    ]
+    return Document(
+        _headline(result),
+        result.code,
+        blocks,
+        cases=list(map(_case, result.checks)),
+        about=["qualification", f"May we deploy {result.release}?" if result.release else "of a simulated cluster"],
+        report=page,
+        footer="The report has the differences from your cluster, and the known bugs.",
+        has_loss=bool(result.accepted) or result.is_simulated,
+        has_cover=True,
+    )
+
+
+def _headline(result: Qualification) -> str:
+    if result.is_simulated:
+        planted = f" with the planted bug {result.planted}" if result.planted else ""
+        verb = "gave not enough evidence" if result.decision == "not enough evidence" else result.decision
+        return f"No TiKV was tested: a simulation{planted} {verb}"
+    if result.decision == "passed":
+        accepted = f", with {count(len(result.accepted), 'accepted bug')}" if result.accepted else ""
+        return f"TiKV {result.release} passed{accepted}"
+    return (
+        f"TiKV {result.release} failed"
+        if result.decision == "failed"
+        else f"Not enough evidence on TiKV {result.release}"
+    )
+
+
+def _lead(result: Qualification) -> str:
+    if result.is_simulated:
+        return "This page only shows what a qualification looks like. It says nothing about any release."
+    if result.decision == "failed":
+        return "Do not deploy it before you understand the failure below."
+    if result.decision != "passed":
+        return "Do not deploy it on the strength of this page. No test has failed, but the steps below have no verdict."
+    further = [check for check in result.checks if not check.is_required and check.topic != "present"]
+    passed = sum(check.state == "passed" for check in further)
+    rest = "; the others were not tested" if passed < len(further) else ""
+    applying = sum(concern.applies == "yes" for concern in result.bugs)
+    return (
+        f"No test speaks against deploying it{', apart from what is accepted' if result.accepted else ''}. "
+        f"All required steps passed, and {passed} of {len(further)} further ones{rest}. Before you sign, weigh "
+        f"the differences from your cluster, and the known bugs{f': {applying} apply to it' if applying else ''}."
+    )
+
+
+def _linked(check: Check, text: str) -> Text:
+    return Text(text, link=f"#{anchor_of(check)}")
+
+
+def _reasons(result: Qualification) -> Iterator[Note]:
+    groups = list(group_by(result.deciding, lambda check: (check.state, check.reason)).values())
+    for first, *others in groups[:_REASONS]:
+        is_bad = first.state != NOT_TESTED
+        subject = f"{first.name}: {lower_first(first.title)}" if is_bad else listed([c.name for c in (first, *others)])
+        name = {"failed": "failed", "unknown": "doubt"}.get(first.state, "missing")
+        yield Note(name, [_linked(first, subject), f". {first.reason}"], lines=5)
+    more = [check.name for group in groups[_REASONS:] for check in group]
+    more += [check.name for group in groups[:_REASONS] for check in group[1:] if check.state != NOT_TESTED]
+    yield Note("likewise", Text(listed(abridged(more, _NAMES)), link="#steps"))
+    if result.not_required:
+        yield Note("edited", f"Unlike ours, this plan does not require {listed(result.not_required, 'or')}.")
+    yield Note("accepted", listed(result.accepted) and f"Runs met what is known: {'; '.join(result.accepted)}.")
+
+
+def _tested(result: Qualification) -> Iterator[Block]:
+    took = f"{minutes(result.took_s)} in all, with a budget of {minutes(result.budget_s)}"
+    when = "; ".join(filter(None, (result.tested.get("date"), took)))
+    yield from facts({**result.tested, "date": when}, Level.SUMMARY)
+    images = [f"{image} {', '.join(each[:_DIGEST] for each in digests)}" for image, digests in result.images.items()]
+    yield Fact("images", Text("; ".join(images), link="#images"), level=Level.SUMMARY)
+    passed = [check for check in result.checks if check.state == "passed"]
+    for check in passed:
+        if check.topic in ("run", "deep", "workload"):
+            through = f" through {check.through}" if check.through else ""
+            effort = f": {count(check.operations, 'operation')}{through}, {check.faults or 'no faults'}"
+            yield Fact("held", [_linked(check, check.title), Text(effort, level=Level.SUMMARY)])
+    promises = [_linked(check, check.title) for check in passed if check.topic == "guarantee"]
+    yield Fact("held", _joined(promises, ". "), level=Level.SUMMARY)
+    counts = group_by(passed, lambda check: check.topic)
+    words = [
+        count(len(counts[topic]), _TOPICS[topic]) for topic in ("guarantee", "past bug", "seed") if topic in counts
+    ]
+    yield Fact("also passed", Text(listed(words), link="#steps"))
+    for check in result.checks:
+        yield from (Fact("limit", limit.sentence) for limit in check.limits if check.is_required)
+
+
+def _joined(texts: Sequence[Words], separator: str) -> list[str | Text]:
+    groups = ([text] if isinstance(text, str | Text) else text for text in texts)
+    return [piece for group in groups for piece in (separator, *group)][1:]
+
+
+def _costs(result: Qualification) -> Table:
+    old = {line.name: line for check, line in failures(result) if check.topic == "present" and line.cells}
+    measured = [(check, line) for check, line in failures(result) if check.topic != "present" and line.cells]
+    rows = []
+    for check, line in measured:
+        cells = [_cell(line.cells[column]) for column in _COSTS]
+        before = [_cell(old[line.name].cells["down"]) if line.name in old else "-"] if old else []
+        name = Text(line.title, link=f"#{row_anchor(check, line)}")
+        rows.append(Row([name, *cells, *before, _limits(check, line)]))
+    heads = ["failure", *_COSTS.values(), *([f"down on {result.present}"] if old else []), "limits"]
+    has_limit = any(limit.column != "lost" for check, _ in measured if check.drill for limit in check.drill.limits)
+    caption = [
+        "" if has_limit else "No limit on outages was set, so any length passes: see --limit. ",
+        Text(
+            f"Each figure is a sample from this test{', through TiDB' if any(c.through for c, _ in measured) else ''}."
+            " Writes down: until all accounts took payments again. Failed: the share during the failure.",
+            level=Level.SUMMARY,
+        ),
+    ]
+    return Table(heads, rows, figures=range(1, len(heads) - 1), caption=caption)
+
+
+def _cell(cell: Cell) -> Words:
+    return [Text(cell.text, mark=cell.mark), Text(cell.no_failover, is_aside=True)]
+
+
+def _limits(check: Check, line: Line) -> Words:
+    texts = [
+        Text(
+            limit.text.rpartition(":")[2].strip() + ("" if verdict == "holds" else f" is {verdict}"),
+            mark="good" if verdict == "holds" else "bad" if verdict == "broken" else "unsure",
+        )
+        for limit in (check.drill.limits if check.drill else ())
+        if (verdict := limit.rows.get(line.name))
+    ]
+    return _joined(texts, ", ") or "none"
+
+
+def _gravity(concern: Concern) -> int:
+    return (*_GRAVEST_FIRST, concern.bug.harm).index(concern.bug.harm)
+
+
+def _bugs(concerns: Sequence[Concern]) -> Iterator[Block]:
+    if not concerns:
+        return
+    groups = group_by(sorted(concerns, key=_gravity), lambda concern: concern.applies)
+    applying, possible = groups.get("yes", []), groups.get("if-used", [])
+    for harm, own in group_by(applying[:_BUGS], lambda concern: concern.bug.harm).items():
+        yield Fact(harm, _joined([_bug(concern) for concern in own], "; "))
+    yield Fact("more", Text(f"{len(applying) - _BUGS} less grave ones" if applying[_BUGS:] else "", link=f"#{BUGS}"))
+    features = [
+        [Text(needs, link=f"#{BUGS}"), f" ({len(own)}: {', '.join(dict.fromkeys(each.bug.harm for each in own))})"]
+        for needs, own in group_by(possible, lambda concern: concern.needs).items()
+    ]
+    yield Fact("only if you use", _joined(features, "; "))
+    absent = list(dict.fromkeys(concern.needs for concern in groups.get("no", ())))
+    others = f" {len(groups['no'])} more need what your topology lacks: {listed(absent, 'or')}." if absent else ""
+    yield Paragraph(
+        f'No release fixes a bug unless one is named. "Maybe": we do not know if this build has it.{others} Our list'
+        f" is of {bug_list().dated}, and has gaps: it lacks TiDB, client libraries, slowness and most stalls. It does"
+        " not change the decision.",
+        is_caption=True,
+    )
+
+
+def _bug(concern: Concern) -> Words:
+    bug = concern.bug
+    remarks = [*([] if bug.is_certain else ["maybe"]), *([f"fixed in {bug.fixed_in}"] if bug.fixed_in else [])]
+    title = bug.title if bug.component == "TiKV" or bug.component in bug.title else f"{bug.component}: {bug.title}"
+    return [Text(title, link=f"#{BUGS}"), Text(", ".join(remarks), is_aside=True)]
+
+
+def _not_tested(result: Qualification) -> Iterator[Block]:
+    untested = [check for check in result.checks if check.state == NOT_TESTED]
+    if late := [check for check in untested if check.needs_s]:
+        advice = f". To test them, continue with --resume and --budget {minutes(result.more_s)}."
+        yield Fact("not run", [Text(_counted(late), link="#steps"), advice])
+    others = [check.name for check in untested if not check.needs_s and check.runs]
+    yield Fact("no verdict", Text(listed(others), link="#steps"))
+    impossible = [check for check in untested if not check.needs_s and not check.runs]
+    yield Fact("cannot run", Text(_counted(impossible), link="#steps"))
+    yield Fact("not planned", " ".join(result.gaps), level=Level.SUMMARY)
+
+
+def _counted(checks: Sequence[Check]) -> str:
+    """Name the required steps and a few others, and count the rest by their topics."""
+    phrases = [check.name for check in checks if check.topic not in _TOPICS]
+    for topic, own in group_by(
+        (check for check in checks if check.topic in _TOPICS), lambda check: check.topic
+    ).items():
+        names = [name for check in own for name in (check.name.split(", ") if topic == "rows" else [check.name])]
+        which = "" if topic in ("seed", "past bug") else f" ({', '.join(abridged(names, _NAMES))})"
+        phrases.append(count(len(names), _TOPICS[topic]) + which)
+    return listed(phrases)
+
+
+def _case(check: Check) -> Case:
+    name = f"{check.topic}: {check.name}"
+    if check.state == "passed":
+        return Case(name, group="qualify")
+    is_idle = check.topic == "present" or (check.state == NOT_TESTED and not check.is_required)
+    state = "skipped" if is_idle else "failure" if check.state == "failed" else "error"
+    return Case(name, state, check.state, check.reason, group="qualify")
