@@ -162,10 +162,11 @@ def documented_steps(system):
 
 
 def simulated_gate():
-    """The gate file of these jobs, for short runs on the simulated cluster instead of TiKV in Docker."""
-    gate = (ROOT / "docs/ci.md").read_text().partition("```toml\n")[2].partition("```")[0]
+    """A gate file of the manual, for short runs on the simulated cluster instead of TiKV in Docker."""
+    section = (ROOT / "docs/gate.md").read_text().partition("## Gate a real release")[2]
+    gate = section.partition("```toml\n")[2].partition("```")[0]
     gate = gate.replace('cluster = "docker"', 'cluster = "sim"')
-    return re.sub(r"^(versions|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"2m"', '"20s"')
+    return re.sub(r"^(versions|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"3m"', '"10s"')
 
 
 def installed_names(requirements):
