@@ -8,8 +8,10 @@ import pytest
 
 from quorumquake.checkers.kinds import RW_REGISTER
 from quorumquake.checkers.leaks.checker import standing_of
+from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
+from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
@@ -96,3 +98,16 @@ def test_a_clock_fault_needs_no_disk_on_a_tidb():
             return True
 
     assert asyncio.run(change_clock())
+
+
+@pytest.mark.parametrize(("deleted_at", "is_stale"), [({}, False), ({"commit_ts": 40}, True)])
+def test_a_deletion_whose_timestamp_was_lost_explains_an_absent_key(deleted_at, is_stale):
+    transactions = [
+        {"writer": "a", "written": [1], "reads": [], "start_ts": 5, "commit_ts": 10},
+        {"writer": "b", "written": [1], "deleted": [1], "reads": [], "start_ts": 15, **deleted_at},
+        {"reads": [[1, None]], "start_ts": 30},
+    ]
+    invoked = Op(0, 0, 0, INVOKE, "txn", [])
+    ops = [op for notes in transactions for op in (invoked, invoked.replace(type=OK, ext=notes))]
+    verdict = Snapshots().check(History.from_ops(ops, RW_REGISTER.encoder()), CheckContext())
+    assert ("stale-read" in verdict.counts) == is_stale
