@@ -331,16 +331,6 @@ class _Skeleton:
         return self._nemesis
 
 
-def _on_first_use(name: str) -> Any:
-    """Make an attribute of ``LongHistory`` whose first use reads all epochs."""
-
-    def get(history: LongHistory) -> Any:
-        history.read_epochs()
-        return vars(history)[name]
-
-    return functools.cached_property(get)
-
-
 class LongHistory(History):
     """The history of a run with epochs. It may not fit in memory, so the harness uses only ``outline`` and ``sha256``.
 
@@ -353,33 +343,18 @@ class LongHistory(History):
         make_outline: adds up the summaries of the epochs.
     """
 
-    n = _on_first_use("n")
-    time = _on_first_use("time")
-    times = _on_first_use("times")
-    named_clients = _on_first_use("named_clients")
-    process = _on_first_use("process")
-    type = _on_first_use("type")
-    f = _on_first_use("f")
-    f_names = _on_first_use("f_names")
-    pair = _on_first_use("pair")
-    fields = _on_first_use("fields")
-    rows = _on_first_use("rows")
-    row_start = _on_first_use("row_start")
-    warnings = _on_first_use("warnings")
-    reading = _on_first_use("reading")
-    implied = _on_first_use("implied")
-    attachments = _on_first_use("attachments")
-    _source = _on_first_use("_source")
-    _form = _on_first_use("_form")
-    _start = _on_first_use("_start")
-    _span = _on_first_use("_span")
-
     def __init__(
         self, folder: RunFolder, make_encoder: Callable[[], RowEncoder], make_outline: Callable[[], Outline]
     ) -> None:
         self._folder = folder
         self._make_encoder = make_encoder
         self._make_outline = make_outline
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in vars(History)["__static_attributes__"]:  # the names that ``History.__init__`` assigns
+            raise AttributeError(name)
+        self.read_epochs()
+        return vars(self)[name]
 
     @functools.cached_property
     def outline(self) -> Outline:

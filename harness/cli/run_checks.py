@@ -2,8 +2,8 @@
 
 import contextlib
 import math
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator
+from typing import Any, NamedTuple
 
 from quorumquake.harness.check.kept_results import has_other_history, why_kept
 from quorumquake.harness.check.parts import Checked
@@ -140,27 +140,10 @@ def check_one_epoch(epoch: EpochFolder, typed: Terms, deadline: float) -> tuple[
     return check.diagnose(check.history(history, epoch.run, is_whole=False), history, epoch.run), history
 
 
-def document_of_run(
-    results: Results,
-    history: History,
-    folder: RunFolder,
-    spec: RunSpec,
-    *,
-    details: bool,
-    untested: Sequence[str] = (),
-    is_report_stale: bool = False,
-) -> Document:
-    """Return the outcome of a run as a document; see ``run_document``.
+def document_of_run(results: Results, history: History, folder: RunFolder, spec: RunSpec, **options: Any) -> Document:
+    """Return the outcome of a run as a document. The options are those of ``run_document``.
 
     With a stored ``spec``, the replay command has a placeholder for a driver.
     """
-    return run_document(
-        results,
-        overview(history, spec.concurrency),
-        folder,
-        details=details,
-        story=build_story(folder, results, history),
-        replay_options=spec.replay_options(),
-        untested=untested,
-        is_report_stale=is_report_stale,
-    )
+    seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
+    return run_document(results, seen, folder, story=story, replay_options=spec.replay_options(), **options)

@@ -7,7 +7,7 @@ One rule matters to authors of generators. If ``next`` returns an operation whos
 must carry it out. An operation in the future (``later``) is only a hint when to ask again.
 """
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeGuard
 
@@ -53,28 +53,22 @@ class Wrapper:
         self.inner.update(op)
 
 
-class Modified(Wrapper):
-    """A generator whose operations come from a function, which asks the inner generator for them."""
+class Modified:
+    """A generator that consists of functions. Without ``update``, the inner generator gets the updates, if any."""
 
-    def __init__(self, inner: Generator, next_op: Callable[[Context], NextOp]) -> None:
-        super().__init__(inner)
+    def __init__(
+        self, inner: Generator | None, next_op: Callable[[Context], NextOp], update: Callable[[Op], None] | None = None
+    ) -> None:
         self.next = next_op
+        self.update: Callable[[Op], None] = update or (inner.update if inner is not None else lambda _: None)
 
 
 # Simple generators.
 
 
-class _Functions:
-    """A generator that consists of two functions."""
-
-    def __init__(self, next_op: Callable[[Context], NextOp], update: Callable[[Op], None] = lambda _: None) -> None:
-        self.next = next_op
-        self.update = update
-
-
 def each(make: Callable[[Context], NextOp]) -> Generator:
     """Return a generator that calls ``make`` for each operation."""
-    return _Functions(make)
+    return Modified(None, make)
 
 
 def repeat(f: str, value: Any = None) -> Generator:
@@ -92,7 +86,7 @@ def deferred(make: Callable[[], Generator]) -> Generator:
             made = make()
         return made.next(ctx)
 
-    return _Functions(next_op, lambda op: None if made is None else made.update(op))
+    return Modified(None, next_op, lambda op: None if made is None else made.update(op))
 
 
 def at_times(schedule: Sequence[tuple[int, Op]]) -> Generator:
@@ -218,7 +212,7 @@ def observed(generator: Generator, observe: Callable[[Op], None]) -> Generator:
         observe(op)
         generator.update(op)
 
-    return _Functions(generator.next, update)
+    return Modified(generator, generator.next, update)
 
 
 def stagger(
@@ -271,7 +265,7 @@ def until_ok(generator: Generator) -> Generator:
             is_done = is_done or op.type == OK
         generator.update(op)
 
-    return _Functions(next_op, update)
+    return Modified(generator, next_op, update)
 
 
 def marked_final(generator: Generator) -> Generator:
@@ -298,7 +292,7 @@ def _on_threads(generator: Generator, *, nemesis: bool) -> Generator:
         if (op.process == NEMESIS) == nemesis:
             generator.update(op)
 
-    return _Functions(next_op, update)
+    return Modified(generator, next_op, update)
 
 
 def on_nemesis(generator: Generator) -> Generator:
@@ -311,83 +305,57 @@ def clients(generator: Generator) -> Generator:
     return _on_threads(generator, nemesis=False)
 
 
-class _EachProcess:
-    def __init__(self, make: Callable[[], Generator]) -> None:
-        self._make = make
-        self._of: dict[int | str, Generator] = {}
-        self._done: set[int | str] = set()
-
-    def next(self, ctx: Context) -> NextOp:
-        soonest: Op | None = None
-        for thread in ctx.free:
-            answer = self._ask(ctx, thread)
-            if is_taken(answer, ctx):
-                return answer
-            if isinstance(answer, Op) and (soonest is None or answer.time < soonest.time):
-                soonest = answer
-        if soonest is not None:
-            return soonest
-        return None if all(process in self._done for process in ctx.processes.values()) else PENDING
-
-    def _ask(self, ctx: Context, thread: int | str) -> NextOp:
-        process = ctx.processes[thread]
-        if process in self._done:
-            return None
-        generator = self._of.get(process)
-        if generator is None:
-            generator = self._of[process] = self._make()
-        answer = generator.next(Context(ctx.time, (thread,), {thread: process}, ctx.streams))
-        if answer is None:
-            self._done.add(process)
-            del self._of[process]
-        return answer
-
-    def update(self, op: Op) -> None:
-        generator = self._of.get(op.process)
-        if generator is not None:
-            generator.update(op)
-        if op.type == INFO and op.process != NEMESIS:  # the process is retired
-            self._of.pop(op.process, None)
-            self._done.discard(op.process)
-
-
 def each_process(make: Callable[[], Generator]) -> Generator:
     """Give each process its own generator from ``make``. Stop when each current process's generator has stopped.
 
     The successor of a retired process gets a new generator.
     """
-    return _EachProcess(make)
+    generators: dict[int | str, Generator] = defaultdict(make)
+    done: set[int | str] = set()
+
+    def next_op(ctx: Context) -> NextOp:
+        hints: list[Op] = []
+        for thread in ctx.free:
+            if (process := ctx.processes[thread]) in done:
+                continue
+            answer = generators[process].next(Context(ctx.time, (thread,), {thread: process}, ctx.streams))
+            if is_taken(answer, ctx):
+                return answer
+            if answer is None:
+                done.add(process)
+                del generators[process]
+            elif isinstance(answer, Op):
+                hints.append(answer)
+        without_hint = None if done.issuperset(ctx.processes.values()) else PENDING
+        return min(hints, key=lambda hint: hint.time, default=without_hint)
+
+    def update(op: Op) -> None:
+        generator = generators.get(op.process)
+        if generator is not None:
+            generator.update(op)
+        if op.type == INFO and op.process != NEMESIS:  # the process is retired
+            generators.pop(op.process, None)
+            done.discard(op.process)
+
+    return Modified(None, next_op, update)
 
 
 # Combinations.
 
 
-class _Several:
-    def __init__(self, generators: Sequence[Generator]) -> None:
-        self._generators = list(generators)
-
-    def update(self, op: Op) -> None:
-        for generator in self._generators:
-            generator.update(op)
-
-
-class _Sequence(_Several):
-    def next(self, ctx: Context) -> NextOp:
-        while self._generators:
-            answer = self._generators[0].next(ctx)
-            if answer is not None:
-                return answer
-            self._generators.pop(0)
-        return None
-
-    def update(self, op: Op) -> None:
-        if self._generators:
-            self._generators[0].update(op)
-
-
 def sequence(*generators: Generator) -> Generator:
     """Run generators one after the other. The last operations of one may overlap the first operations of the next."""
-    return _Sequence(generators)
+    left = list(generators)
+
+    def next_op(ctx: Context) -> NextOp:
+        while left:
+            answer = left[0].next(ctx)
+            if answer is not None:
+                return answer
+            left.pop(0)
+        return None
+
+    return Modified(None, next_op, lambda op: left[0].update(op) if left else None)
 
 
 def phases(*generators: Generator) -> Generator:
@@ -396,69 +364,36 @@ def phases(*generators: Generator) -> Generator:
     parts: list[Generator] = []
     for generator in generators:
         parts += [until_all_are_free, generator]
-    return _Sequence(parts)
+    return sequence(*parts)
 
 
-class _AnyOf(_Several):
-    def next(self, ctx: Context) -> NextOp:
+def any_of(*generators: Generator) -> Generator:
+    """Run generators concurrently. Stop when all have stopped."""
+    left = list(generators)
+
+    def next_op(ctx: Context) -> NextOp:
         soonest: Op | None = None
         pending = False
-        for generator in list(self._generators):
+        for generator in list(left):
             answer = generator.next(ctx)
             if answer is None:
-                self._generators.remove(generator)
+                left.remove(generator)
             elif isinstance(answer, Pending):
                 pending = True
             elif answer.time <= ctx.time:
                 # It moves to the end, so that a generator that is always ready does not starve the others.
-                self._generators.remove(generator)
-                self._generators.append(generator)
+                left.remove(generator)
+                left.append(generator)
                 return answer
             elif soonest is None or answer.time < soonest.time:
                 soonest = answer
         return soonest if soonest is not None else (PENDING if pending else None)
 
+    def update(op: Op) -> None:
+        for generator in left:
+            generator.update(op)
 
-def any_of(*generators: Generator) -> Generator:
-    """Run generators concurrently. Stop when all have stopped."""
-    return _AnyOf(generators)
-
-
-class _Mix(_Several):
-    def __init__(self, generators: Sequence[Generator], name: str) -> None:
-        super().__init__(generators)
-        self._name = name
-        self._streams: dict[int | str, Stream] = {}
-        self._chosen: dict[int | str, Generator] = {}
-
-    def next(self, ctx: Context) -> NextOp:
-        threads = [thread for thread in ctx.free if isinstance(thread, int)] or ctx.free
-        if not threads:
-            return PENDING
-        process = ctx.processes[threads[0]]
-        while self._generators:
-            generator = self._chosen.get(process) or self._draw(ctx, process)
-            answer = generator.next(ctx)
-            if answer is not None:
-                if is_taken(answer, ctx):
-                    del self._chosen[process]
-                return answer
-            self._generators = [other for other in self._generators if other is not generator]
-            self._chosen = {of: chosen for of, chosen in self._chosen.items() if chosen is not generator}
-        return None
-
-    def _draw(self, ctx: Context, process: int | str) -> Generator:
-        stream = self._streams.get(process)
-        if stream is None:
-            stream = self._streams[process] = ctx.streams("generator", self._name, process)
-        generator = self._chosen[process] = stream.choice(self._generators)
-        return generator
-
-    def update(self, op: Op) -> None:
-        if op.type == INFO and op.process != NEMESIS:
-            self._streams.pop(op.process, None)  # the process is retired
-            self._chosen.pop(op.process, None)
-        super().update(op)
+    return Modified(None, next_op, update)
 
 
 def mix(*generators: Generator, name: str = "mix") -> Generator:
@@ -466,4 +401,34 @@ def mix(*generators: Generator, name: str = "mix") -> Generator:
 
     Each process has random numbers of its own, so they do not depend on the timing of other processes.
     """
-    return _Mix(generators, name)
+    left = list(generators)
+    streams: dict[int | str, Stream] = {}
+    chosen: dict[int | str, Generator] = {}
+
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal left, chosen
+        threads = [thread for thread in ctx.free if isinstance(thread, int)] or ctx.free
+        if not threads:
+            return PENDING
+        process = ctx.processes[threads[0]]
+        while left:
+            if process not in streams:
+                streams[process] = ctx.streams("generator", name, process)
+            generator = chosen[process] = chosen.get(process) or streams[process].choice(left)
+            answer = generator.next(ctx)
+            if answer is not None:
+                if is_taken(answer, ctx):
+                    del chosen[process]
+                return answer
+            left = [other for other in left if other is not generator]
+            chosen = {of: other for of, other in chosen.items() if other is not generator}
+        return None
+
+    def update(op: Op) -> None:
+        if op.type == INFO and op.process != NEMESIS:
+            streams.pop(op.process, None)  # the process is retired
+            chosen.pop(op.process, None)
+        for generator in left:
+            generator.update(op)
+
+    return Modified(None, next_op, update)

@@ -9,38 +9,19 @@ The plan, the run, each client process and each check make their own objects. So
 run only from its history and its folder.
 """
 
-from quorumquake.harness.feature.base import (
-    BackgroundTask,
-    Feature,
-    Features,
-    NemesisOps,
-    Phase,
-    Run,
-    RunState,
-    StopMode,
-    WatchesCluster,
-    names_of,
-    wrapped_store,
-)
-from quorumquake.harness.feature.check_case import CheckCase
-from quorumquake.harness.feature.needs import AddedFaults, ServerNeeds
-from quorumquake.harness.feature.order import Stage, in_order
-
-__all__ = [
-    "AddedFaults",
-    "BackgroundTask",
-    "CheckCase",
-    "Feature",
-    "Features",
-    "NemesisOps",
-    "Phase",
-    "Run",
-    "RunState",
-    "ServerNeeds",
-    "Stage",
-    "StopMode",
-    "WatchesCluster",
-    "in_order",
-    "names_of",
-    "wrapped_store",
-]
+from quorumquake.harness.feature.base import BackgroundTask as BackgroundTask
+from quorumquake.harness.feature.base import Feature as Feature
+from quorumquake.harness.feature.base import Features as Features
+from quorumquake.harness.feature.base import NemesisOps as NemesisOps
+from quorumquake.harness.feature.base import Phase as Phase
+from quorumquake.harness.feature.base import Run as Run
+from quorumquake.harness.feature.base import RunState as RunState
+from quorumquake.harness.feature.base import StopMode as StopMode
+from quorumquake.harness.feature.base import WatchesCluster as WatchesCluster
+from quorumquake.harness.feature.base import names_of as names_of
+from quorumquake.harness.feature.base import wrapped_store as wrapped_store
+from quorumquake.harness.feature.check_case import CheckCase as CheckCase
+from quorumquake.harness.feature.needs import AddedFaults as AddedFaults
+from quorumquake.harness.feature.needs import ServerNeeds as ServerNeeds
+from quorumquake.harness.feature.order import Stage as Stage
+from quorumquake.harness.feature.order import in_order as in_order

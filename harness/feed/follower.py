@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -98,10 +99,8 @@ class Follower:
             except StoreError as error:
                 piece.error = str(error) or error.word
             else:
-                try:
+                with closing(subscription):
                     piece.error = await self._record_subscription(piece, subscription, silence_s)
-                finally:
-                    subscription.close()
             if piece.error == UNSUPPORTED:
                 raise FeedStuck(f"the store {piece.store} has no change feed")
             if piece.is_live:

@@ -24,19 +24,12 @@ def compute_both[First, Second](
             child = Child.fork(lambda connection: connection.sendall(frame(pickle.dumps(second()))))
     if child is None:
         return first(), second()
+    messages: list[bytearray] = []
     try:
         result = first()
-        message = _receive(child)
+        with contextlib.suppress(EOFError):  # the child has ended without a message
+            while not messages:
+                messages = child.receive(_POLL_S)
     finally:
         child.kill()
-    return result, pickle.loads(message) if message else second()  # noqa: S301 (from our own child)
-
-
-def _receive(child: Child) -> bytearray | None:
-    """Wait for the message of the child; None if it ends without one."""
-    try:
-        while True:
-            if messages := child.receive(_POLL_S):
-                return messages[0]
-    except EOFError:
-        return None
+    return result, pickle.loads(messages[0]) if messages else second()  # noqa: S301 (from our own child)
