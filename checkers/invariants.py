@@ -1,6 +1,7 @@
 """Checkers that consist of one function: it yields what contradicts the promise of a workload."""
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
@@ -24,6 +25,7 @@ class Suspected(Undecided):
     """The history proves nothing, but something in it looks wrong. No search forgives that."""
 
 
+@dataclass(eq=False)
 class Invariant:
     """A checker that reports what its function yields.
 
@@ -35,18 +37,11 @@ class Invariant:
             anomaly that is accepted with ``--known`` leaves the run unknown, because it may hide another one.
     """
 
-    def __init__(
-        self,
-        name: str,
-        find: Callable[[Any], Iterable[Finding]],
-        measure: Callable[[Any], str] | None = None,
-        *,
-        finds_all: bool = True,
-    ) -> None:
-        self.name = name
-        self._find = find
-        self._measure = measure
-        self._finds_all = finds_all
+    name: str
+    find: Callable[[Any], Iterable[Finding]]
+    measure: Callable[[Any], str] | None = None
+    _: KW_ONLY
+    finds_all: bool = True
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Run the function on the history, and report its findings. If it raises ``Undecided``, nothing is proved."""
@@ -54,12 +49,12 @@ class Invariant:
         evidence = FoundAnomalies()
         note, shortfall = "", False
         try:
-            for finding in self._find(history):
+            for finding in self.find(history):
                 evidence.add(finding[0], _explain, history, *finding[1:])
         except Undecided as reason:
             note, shortfall = str(reason), not isinstance(reason, Suspected)
-        details = {MEASURED: self._measure(history)} if self._measure and not note else {}
-        rest = True if self._finds_all and not note else "unknown"
+        details = {MEASURED: self.measure(history)} if self.measure and not note else {}
+        rest = True if self.finds_all and not note else "unknown"
         return evidence.verdict(self.name, note, details=details, rest=rest, shortfall=shortfall)
 
 

@@ -20,10 +20,10 @@ from quorumquake.checkers.streaming.payments import StreamingPayments
 from quorumquake.cluster.api import TIMESTAMPS, Store
 from quorumquake.cluster.api.errors import BelowSafePoint, TooOld
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.generators import NextOp, later
+from quorumquake.harness.core.generators import NextOp, Wrapper, is_taken, later
 from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator, WorkloadOption
 from quorumquake.harness.core.load_rate import LoadRate
-from quorumquake.harness.core.op import INVOKE, OK, READ, Op
+from quorumquake.harness.core.op import INVOKE, OK, READ, UNCOUNTED, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
@@ -32,10 +32,9 @@ from quorumquake.workloads.bank import Accounts
 from quorumquake.workloads.parts.bank_client import open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec
 from quorumquake.workloads.parts.base import accounts_option
-from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, FixedRate, clients_for
+from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, FixedRate, clients_for, is_reader
 from quorumquake.workloads.parts.payment_client import GRACE_S, PaymentClient
 from quorumquake.workloads.parts.readback import ReadbackGenerator
-from quorumquake.workloads.parts.whole_reads import WholeReads
 
 USUAL_RATE: Final = 20.0  # payments a second
 BALANCE: Final = 1_000_000_000  # of each account at first: ten million of the largest debits
@@ -258,3 +257,30 @@ class AuditPages:
         is_hopeless = len(self._failures) >= AUDIT_ATTEMPTS and op.time - self._failures[0] >= AUDIT_PATIENCE_NS
         if is_hopeless or self._starts > AUDIT_STARTS:
             self._page = None
+
+
+class WholeReads(Wrapper):
+    """Adds a read of all accounts every ``every_ns``, one at a time. The last client that reads carries it out.
+
+    Such a read directly follows an operation of the load. So it delays none, and needs no timer of its own.
+    Only these reads can show a wrong total before the audit.
+    """
+
+    def __init__(self, load: Generator, every_ns: int, ids: Iterator[int]) -> None:
+        super().__init__(load)
+        self._every_ns = self._due = every_ns
+        self._ids = ids
+        self._last_begun = 0  # the time of the latest operation of the load
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the operation of the load if it has one now, and else the read if that is due."""
+        answer = self.inner.next(ctx)
+        if is_taken(answer, ctx):
+            self._last_begun = ctx.time
+        elif self._last_begun >= self._due:
+            reader = next(filter(is_reader, reversed(list(ctx.processes))), None)
+            if reader is not None and reader in ctx.free:
+                self._due = (ctx.time // self._every_ns + 1) * self._every_ns
+                value = {"id": next(self._ids), "via": "batch_get", UNCOUNTED: True}
+                return Op(-1, ctx.time, ctx.processes[reader], INVOKE, READ, value)
+        return answer

@@ -13,6 +13,7 @@ theories, Cobra and PolySI work in the same way.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from itertools import combinations, permutations
 from typing import Final, NamedTuple
@@ -158,29 +159,24 @@ class _Ends:
         return wrote, read
 
 
+@dataclass(eq=False)
 class SmallOrders:
-    """The order of the versions that a few transactions wrote, as a problem for the solver, for one model."""
+    """The order of the versions that a few transactions wrote, as a problem for the solver, for one model.
 
-    def __init__(  # noqa: PLR0917 (a case, cut out)
-        self,
-        members: Longs,
-        inner: Dependencies,
-        intervals: Intervals,
-        process: Integers,
-        touching: Touching,
-        cell: tuple[int, int],
-    ) -> None:
-        """Set up the search for an order of the versions that the transactions ``members`` (sorted) wrote.
+    ``members`` are these transactions, sorted. ``inner``, ``intervals`` and ``process`` are their known dependencies,
+    times and processes. ``touching`` looks up the writers and readers of versions. ``cell`` is the model to satisfy, as
+    (isolation level, order).
+    """
 
-        ``inner``, ``intervals`` and ``process`` are their known dependencies, times and processes. ``touching`` looks
-        up the writers and readers of versions. ``cell`` is the model to satisfy, as (isolation level, order).
-        """
-        self.members = members
-        self._inner = inner
-        self._intervals = intervals
-        self._process = process
-        self._touching = touching
-        self._level, self._order = self._cell = cell
+    members: Longs
+    inner: Dependencies
+    intervals: Intervals
+    process: Integers
+    touching: Touching
+    cell: tuple[int, int]
+
+    def __post_init__(self) -> None:
+        self._level, self._order = self.cell
 
     def solve(self, deadline: float) -> list[list[int]] | None:
         """Return for each key its chains in an order without a forbidden cycle; None if that is impossible.
@@ -202,7 +198,7 @@ class SmallOrders:
             before[one] = before.get(one, 0) + (way == 1)
             before[two] = before.get(two, 0) + (way == 0)
         in_order = sorted(before, key=before.__getitem__)
-        return list(group_by(in_order, lambda chain: int(self._touching.chains.key[chain])).values())
+        return list(group_by(in_order, lambda chain: int(self.touching.chains.key[chain])).values())
 
     def _problem(self) -> tuple[int, list[Pair], list[Choice], list[Pair]]:
         """Return the solver's input (vertex count, fixed edges, choices), and the two chains that each choice orders.
@@ -210,16 +206,16 @@ class SmallOrders:
         A chain is a series of versions that directly replaced each other. A choice has two sets of edges, one for each
         order of its chains.
         """
-        graph = ordered(self._inner, self._intervals, self._process, self._order)
+        graph = ordered(self.inner, self.intervals, self.process, self._order)
         size, parts = edges_of(graph, self._level)
         edges = [pair for part in parts for pair in zip(part.source.tolist(), part.target.tolist(), strict=True)]
         place = {txn: at for at, txn in enumerate(self.members.tolist())}
-        ends = _Ends(self._touching, place, graph.n + graph.nodes if self._level == NONADJACENT else None)
+        ends = _Ends(self.touching, place, graph.n + graph.nodes if self._level == NONADJACENT else None)
         pairs: list[Pair] = []
         choices = []
-        rank = self._touching.rank
-        is_first = self._touching.chains.is_first
-        for chains in self._touching.whole(place):
+        rank = self.touching.rank
+        is_first = self.touching.chains.is_first
+        for chains in self.touching.whole(place):
             for chain in chains:
                 if not is_first[chain]:
                     # The writers in between may be missing here.
@@ -241,15 +237,15 @@ class SmallOrders:
         own = self.members.tolist()
         found = [
             (own[a], own[b], label)
-            for label, edges in self._inner.items()
+            for label, edges in self.inner.items()
             for a, b in zip(edges.source.tolist(), edges.target.tolist(), strict=True)
         ]
-        invoked, completed = self._intervals.invoked.tolist(), self._intervals.completed.tolist()
+        invoked, completed = self.intervals.invoked.tolist(), self.intervals.completed.tolist()
         if self._order:
             for a, b in permutations(range(len(own)), 2):
-                if 0 <= completed[a] < invoked[b] and (self._order == REALTIME or self._process[a] == self._process[b]):
+                if 0 <= completed[a] < invoked[b] and (self._order == REALTIME or self.process[a] == self.process[b]):
                     found.append((own[a], own[b], ORDERS[self._order]))
-        touching = self._touching
+        touching = self.touching
         for chains in touching.whole(own):
             for place, chain in enumerate(chains):
                 if touching.chains.is_first[chain]:
@@ -264,7 +260,7 @@ class SmallOrders:
 
         A chain is a series of versions that directly replaced each other.
         """
-        touching = self._touching
+        touching = self.touching
         return [
             (
                 (int(touching.head_writer[one]), int(touching.head_writer[two])),
@@ -278,10 +274,10 @@ class SmallOrders:
 
     def _labelled(self, earlier: int, later: int) -> list[Dependency]:
         own = set(self.members.tolist())
-        head = int(self._touching.head_writer[later])
-        tail = int(self._touching.tail_writer[earlier])
+        head = int(self.touching.head_writer[later])
+        tail = int(self.touching.tail_writer[earlier])
         edges = [(tail, head, WW)] if tail in own else []
-        return edges + [(txn, head, RW) for txn in self._touching.readers(earlier) if txn in own and txn != head]
+        return edges + [(txn, head, RW) for txn in self.touching.readers(earlier) if txn in own and txn != head]
 
     def shrunk(self, deadline: float) -> SmallOrders:
         """Return this unsolvable problem without the transactions that its contradiction does not need.
@@ -305,8 +301,8 @@ class SmallOrders:
         return self._only(left)
 
     def _only(self, some: Longs) -> SmallOrders:
-        inner, intervals = within(self._inner, self._intervals, some)
-        return SmallOrders(self.members[some], inner, intervals, self._process[some], self._touching, self._cell)
+        inner, intervals = within(self.inner, self.intervals, some)
+        return SmallOrders(self.members[some], inner, intervals, self.process[some], self.touching, self.cell)
 
 
 def taken_out(
@@ -351,27 +347,25 @@ class Refutation(NamedTuple):
     argument: Argument | None
 
 
+@dataclass(eq=False)
 class Orders:
     """Orders the versions of a history, for one model after the other.
 
     ``known`` are the certain dependencies. ``moments`` are theirs; None if the history certainly contradicts real time.
     """
 
-    def __init__(
-        self, case: GraphInput, chains: Chains, known: Dependencies, moments: EffectMoments | None = None
-    ) -> None:
-        self._case = case
-        self._chains = chains
-        self._known = known
-        self._moments = moments
+    case: GraphInput
+    chains: Chains
+    known: Dependencies
+    moments: EffectMoments | None = None
 
     @cached_property
     def _is_serial(self) -> bool:
-        return self._moments is not None and is_serial(self._case, self._chains, self._moments)
+        return self.moments is not None and is_serial(self.case, self.chains, self.moments)
 
     @cached_property
     def _windows(self) -> Windows:
-        return Windows(self._case, self._chains, self._known)
+        return Windows(self.case, self.chains, self.known)
 
     @cached_property
     def _zones(self) -> ChainZones:
@@ -379,13 +373,13 @@ class Orders:
 
     @cached_property
     def _rank(self) -> Longs:
-        rank = np.empty(len(self._chains.key), np.int64)
+        rank = np.empty(len(self.chains.key), np.int64)
         rank[self._windows.in_time(self._zones)] = np.arange(len(rank))
         return rank
 
     @cached_property
     def _touching(self) -> Touching:
-        return Touching(self._case, self._chains, self._rank)
+        return Touching(self.case, self.chains, self._rank)
 
     def settle(self, level: int, order: int, deadline: float) -> Refutation | None:
         """Return None if an order of the versions satisfies the model, otherwise the refutation.
@@ -410,8 +404,8 @@ class Orders:
 
         ``level`` and ``order`` select the model. The list is empty if there are no such cycles.
         """
-        case = self._case
-        graph = guessed(case, self._chains, in_order(self._chains, rank))
+        case = self.case
+        graph = guessed(case, self.chains, in_order(self.chains, rank))
         found = []
         for group in groups_in_time(case, graph, moments_of(graph, case.intervals), order, level):
             if len(group) <= _WHOLE:
@@ -434,10 +428,10 @@ class Orders:
 
         A chain is a series of versions that directly replaced each other.
         """
-        group = np.full(len(self._case.process), -1, np.int64)
+        group = np.full(len(self.case.process), -1, np.int64)
         for number, members in enumerate(groups):
             group[members] = number
-        chains = self._chains
+        chains = self.chains
         touching = self._touching
         before, after = neighbours(chains, in_order(chains, rank))
         of_pair = group[touching.head_writer[after]]
@@ -464,7 +458,7 @@ class Orders:
                 return None
             for group in groups:
                 sets.add(self._touching.with_writers(group.tolist()))
-            for small in taken_out(sets.fresh(), self._case, self._known, self._touching, (level, order)):
+            for small in taken_out(sets.fresh(), self.case, self.known, self._touching, (level, order)):
                 answer = small.solve(deadline)
                 if answer is None:
                     few = small.shrunk(deadline)

@@ -6,6 +6,7 @@ histories that are not linearizable. Registers need not begin with nil: ``checke
 
 import time
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -142,88 +143,83 @@ class ReadLevel(RegisterConsistency):
         return verdict
 
 
+@dataclass(eq=False)
 class _WeakerModels:
     """Decides the models that are weaker than linearizability."""
 
-    def __init__(
-        self,
-        history: HistoryLike,
-        ops: Operations,
-        evidence: FoundAnomalies,
-        decided: dict[str, Validity],
-        notes: dict[str, str],
-    ) -> None:
-        self._history = history
-        self._ops = ops
-        self._evidence = evidence
-        self._decided = decided
-        self._notes = notes
-        self._explain = CausalNarrator(history, ops)
+    history: HistoryLike
+    ops: Operations
+    evidence: FoundAnomalies
+    decided: dict[str, Validity]
+    notes: dict[str, str]
+
+    def __post_init__(self) -> None:
+        self._explain = CausalNarrator(self.history, self.ops)
 
     def decide(self, context: CheckContext) -> None:
         """Decide the register models below linearizability, and store their verdicts, notes and anomalies."""
-        self._decided[EVENTUAL], note = eventual(self._history, self._ops, self._evidence)
-        self._notes[EVENTUAL] = f"eventual {_UNKNOWN} {note}"
-        found = sources(self._ops)
+        self.decided[EVENTUAL], note = eventual(self.history, self.ops, self.evidence)
+        self.notes[EVENTUAL] = f"eventual {_UNKNOWN} {note}"
+        found = sources(self.ops)
         # Keys with repeated values add nothing to the causal order here. So a violation is certain, but its absence
         # proves nothing.
-        clear = found._replace(writer=np.where(found.ambiguous[self._ops.key], NO_WRITER, found.writer))
+        clear = found._replace(writer=np.where(found.ambiguous[self.ops.key], NO_WRITER, found.writer))
         try:
             self._causal(clear, context)
         except OutOfTime:
             self._leave_unknown(f"causal {_UNKNOWN} the history is too long or has too many processes")
         if found.ambiguous.any():
             self._leave_unknown(f"causal {_UNKNOWN} an observed value was written more than once")
-        if self._decided[CAUSAL] is False or self._evidence.counts["double-cas"]:
-            self._decided[SEQUENTIAL] = False
+        if self.decided[CAUSAL] is False or self.evidence.counts["double-cas"]:
+            self.decided[SEQUENTIAL] = False
         else:
             self._sequential(found, context)
 
     def _leave_unknown(self, note: str) -> None:
         for model in (CAUSAL, *SESSIONS):
-            self._notes.setdefault(model, note)
-            if self._decided[model] is not False:
-                self._decided[model] = "unknown"
+            self.notes.setdefault(model, note)
+            if self.decided[model] is not False:
+                self.decided[model] = "unknown"
 
     def _causal(self, found: Sources, context: CheckContext) -> None:
-        counts = self._evidence.counts
+        counts = self.evidence.counts
         if counts["ThinAirRead"] or counts["CyclicCO"]:
-            self._decided[CAUSAL] = False
-        place = places(self._ops, found)
+            self.decided[CAUSAL] = False
+        place = places(self.ops, found)
         order, cycle = in_order(place)
         if cycle:
-            self._decided[CAUSAL] = False
+            self.decided[CAUSAL] = False
             if not counts["CyclicCO"]:
-                self._evidence.add("CyclicCO", self._explain.cycle, cycle)
+                self.evidence.add("CyclicCO", self._explain.cycle, cycle)
             self._leave_unknown("the session guarantees are unknown: the causal order has a cycle")
             return
         clocks = VectorClocks(place, order, context.deadline)
-        missed = causal_misses(self._ops, found, clocks, context.deadline)
+        missed = causal_misses(self.ops, found, clocks, context.deadline)
         for name, which in (("WriteCORead", missed.written >= 0), ("WriteCOInitRead", missed.written < 0)):
-            self._evidence.add_all(name, np.stack(missed, axis=1)[which], partial(self._explain.missed, place))
-        if self._decided[CAUSAL] is not False:
-            self._decided[CAUSAL] = not len(missed.observer)
-        sessions = SessionCheck(self._ops, found, clocks, context.deadline).misses()
+            self.evidence.add_all(name, np.stack(missed, axis=1)[which], partial(self._explain.missed, place))
+        if self.decided[CAUSAL] is not False:
+            self.decided[CAUSAL] = not len(missed.observer)
+        sessions = SessionCheck(self.ops, found, clocks, context.deadline).misses()
         for model, misses in sessions.items():
-            self._decided[model] = not len(misses.observer)
+            self.decided[model] = not len(misses.observer)
             explain = partial(self._explain.session, model)
-            self._evidence.add_all(SESSIONS[model], np.stack(misses, axis=1), explain)
+            self.evidence.add_all(SESSIONS[model], np.stack(misses, axis=1), explain)
 
     def _sequential(self, found: Sources, context: CheckContext) -> None:
         deadline = context.deadline
         if SEQUENTIAL not in context.asked:
-            if len(self._ops.access) > _OPTIONAL_OPERATIONS:
-                self._notes[SEQUENTIAL] = f"sequential {_UNKNOWN} not requested, and the history is long"
+            if len(self.ops.access) > _OPTIONAL_OPERATIONS:
+                self.notes[SEQUENTIAL] = f"sequential {_UNKNOWN} not requested, and the history is long"
                 return
             deadline = min(deadline, time.process_time() + _OPTIONAL_S)
         try:
-            answered = sequential(self._ops, found, self._history.n, deadline)
+            answered = sequential(self.ops, found, self.history.n, deadline)
         except OutOfTime:
-            self._notes[SEQUENTIAL] = f"sequential {_UNKNOWN} the search ran out of time"
+            self.notes[SEQUENTIAL] = f"sequential {_UNKNOWN} the search ran out of time"
             return
-        self._decided[SEQUENTIAL] = answered is None
+        self.decided[SEQUENTIAL] = answered is None
         if answered is not None:
-            self._evidence.add("non-sequential", self._explain.no_order, *answered)
+            self.evidence.add("non-sequential", self._explain.no_order, *answered)
 
 
 def _beginning_of(history: HistoryLike, ops: Operations, possible: Operations, failed: Operations) -> Beginning:

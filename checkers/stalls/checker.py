@@ -2,12 +2,11 @@
 
 import itertools
 from collections.abc import Iterator
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.stalls.availability import Availability
 from quorumquake.checkers.stalls.explain import describe_look, describe_probes, explain, facts_of, name_of, summary_of
 from quorumquake.checkers.stalls.sweeps import Stall, StallFinder
 from quorumquake.harness.core.facts import Facts
@@ -37,6 +36,11 @@ UNJUDGED: Final = "unjudged"  # in the details: the probes of the first look tha
 _OF_LIBRARY: Final = "stalled-library"
 _MOST_VOTERS: Final = 12  # the search for a majority is exponential in them
 FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
+MOST_ROWS: Final = 24
+MOST_SPANS: Final = 200  # of a row
+_GAP_NS: Final = 3 * SECOND  # a longer time without a probe stays empty
+
+Span = list[int]  # its start and its end
 
 
 class StallChecker:
@@ -162,3 +166,43 @@ def _why_implausible(sweep: Sweep, last_end: int) -> str:
     if any(len({node for voters in attempt.voters for node in voters}) > _MOST_VOTERS for attempt in sweep.attempts):
         return f"a region has more than {_MOST_VOTERS} voters"
     return ""
+
+
+class Availability:
+    """Joins the attempts of consecutive sweeps into spans in which a region served or failed. They decide no verdict."""
+
+    def __init__(self) -> None:
+        self._spans: dict[int, list[tuple[bool, Span]]] = {}  # by region; 0 is PD
+
+    def add(self, sweep: Sweep) -> None:
+        """Add the next sweep. Skip the probes that had an outdated route."""
+        for attempt in sweep.attempts:
+            if attempt.kind in ("timestamps", "region") and not attempt.mark:
+                spans = self._spans.setdefault(attempt.region, [])
+                served = not attempt.error
+                if spans and spans[-1][0] == served and sweep.start - spans[-1][1][1] < _GAP_NS:
+                    spans[-1][1][1] = sweep.end
+                else:
+                    spans.append((served, [sweep.start, sweep.end]))
+
+    def details(self) -> dict[str, Any]:
+        """Return the number of regions, the longest outage, and rows for PD and the regions with the longest ones."""
+        outages = {region: max(map(_length, self._of(region, served=False)), default=0) for region in self._spans}
+        shown = sorted(outages, key=lambda region: (region != 0, -outages[region]))[:MOST_ROWS]
+        rows = [
+            {"region": region, "served": self._of(region, served=True), "failed": self._of(region, served=False)}
+            for region in sorted(shown)
+        ]
+        return {
+            "regions": len(outages.keys() - {0}),
+            "longest_outage_ns": max(outages.values(), default=0),
+            "availability": rows,
+        }
+
+    def _of(self, region: int, *, served: bool) -> list[Span]:
+        spans = [span for has_served, span in self._spans[region] if has_served == served]
+        return sorted(sorted(spans, key=_length)[-MOST_SPANS:])
+
+
+def _length(span: Span) -> int:
+    return span[1] - span[0]

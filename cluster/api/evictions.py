@@ -5,6 +5,7 @@ A fault can make PD evict a store, which then leads no region for half an hour a
 
 import asyncio
 from collections.abc import Callable, Collection
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from quorumquake.cluster.api.drill import EVICTING_SCORE, SLOW_SCORE, Lookout, SeenStores
@@ -18,6 +19,7 @@ _ANSWER_S: Final = 5.0
 _SCHEDULER: Final = "evict-slow-store-scheduler"
 
 
+@dataclass(eq=False)
 class Evictions:
     """The evictions that begin between ``begin`` and ``end``.
 
@@ -28,18 +30,13 @@ class Evictions:
         must_stop: whether the user waits for the command to end.
     """
 
-    def __init__(
-        self,
-        lookout: Lookout,
-        *,
-        is_ours: bool,
-        say: Callable[[str], None],
-        must_stop: Callable[[], bool] = lambda: False,
-    ) -> None:
-        self._lookout = lookout
-        self._is_ours = is_ours
-        self._say = say
-        self._must_stop = must_stop
+    lookout: Lookout
+    _: KW_ONLY
+    is_ours: bool
+    say: Callable[[str], None]
+    must_stop: Callable[[], bool] = lambda: False
+
+    def __post_init__(self) -> None:
         self._earlier: Collection[str] = ()
         self._readmitted: list[str] = []
 
@@ -61,7 +58,7 @@ class Evictions:
     async def begin(self) -> None:
         """Call this before the first fault. A store that stays evicted on the user's cluster is no error later."""
         evicted = (await self._await_readmission()).evicted or ()
-        self._earlier = () if self._is_ours else evicted
+        self._earlier = () if self.is_ours else evicted
 
     async def end(self) -> str:
         """Call this after the faults were undone. Return an error if a store stays evicted; otherwise nothing."""
@@ -79,19 +76,19 @@ class Evictions:
         stores = SeenStores({}, {}, None)
         has_said = False
         for _ in range(_LOOKS):
-            seen = await until(self._lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
+            seen = await until(self.lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
             if seen is None or seen.evicted is None:
                 break
             stores, evicted = seen, seen.evicted
             if not (awaited := self._awaited(stores, slow_from)):
                 break
-            if self._is_ours and evicted and all(stores.slow_scores.get(store, 0) < SLOW_SCORE for store in evicted):
-                await self._lookout.readmit()
+            if self.is_ours and evicted and all(stores.slow_scores.get(store, 0) < SLOW_SCORE for store in evicted):
+                await self.lookout.readmit()
                 self._readmitted = list(evicted)
             elif not has_said:
                 has_said = True
-                self._say(f"waiting up to {_LOOKS * _LOOK_S:g} s until {listed(awaited)} is no longer slow")
-            if self._must_stop():
+                self.say(f"waiting up to {_LOOKS * _LOOK_S:g} s until {listed(awaited)} is no longer slow")
+            if self.must_stop():
                 break
             await asyncio.sleep(_LOOK_S)
         return stores
@@ -99,6 +96,6 @@ class Evictions:
     def _awaited(self, stores: SeenStores, slow_from: int) -> list[str]:
         """Return the stores for which a wait can change the outcome. A store that is down keeps its last score."""
         if stores.evicted:
-            return list(stores.evicted) if self._is_ours else []
+            return list(stores.evicted) if self.is_ours else []
         scores = stores.slow_scores
         return [store for store in scores if scores[store] >= slow_from and stores.states.get(store) == "Up"]

@@ -9,6 +9,7 @@ data of both regions, so that a restart never applies it twice.
 
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, Protocol
 
 from msgspec import Struct
@@ -92,6 +93,7 @@ class Observer(Protocol):
         """Stop following, because the region or its leader has changed."""
 
 
+@dataclass(eq=False)
 class RegionMachine:
     """One replica of a region. Implements ``raft.StateMachine``.
 
@@ -112,35 +114,26 @@ class RegionMachine:
         observer: set while the change feed has subscriptions here.
     """
 
-    def __init__(
-        self,
-        region: wire.Region | None,
-        index: int,
-        data: Mvcc,
-        *,
-        counts: Counter[str],
-        on_split: Callable[[wire.Region, Mvcc], object],
-        on_restore: Callable[[wire.Region], object],
-        on_prepare_merge: Callable[[], object],
-        remove_source: Callable[[CommitMerge], RegionMachine | None],
-    ) -> None:
-        self.region = region
-        self.data = data
+    region: wire.Region | None
+    index: int
+    data: Mvcc
+    _: KW_ONLY
+    counts: Counter[str]
+    on_split: Callable[[wire.Region, Mvcc], object]
+    on_restore: Callable[[wire.Region], object]
+    on_prepare_merge: Callable[[], object]
+    remove_source: Callable[[CommitMerge], RegionMachine | None]
+
+    def __post_init__(self) -> None:
         self.discarded = False
         self.merging: Merging | None = None
         self.merged: tuple[int, ...] = ()
         self.observer: Observer | None = None
-        self._index = index
-        self._flushed_index = index
-        self._counts = counts
-        self._on_split = on_split
-        self._on_restore = on_restore
-        self._on_prepare_merge = on_prepare_merge
-        self._remove_source = remove_source
+        self._flushed_index = self.index
 
     def apply(self, entry: RaftEntry) -> bool:
         """Apply a committed entry. Returns True if it must wait for the source of a merge."""
-        self._index = entry.index
+        self.index = entry.index
         change = entry.data
         if change is not None:
             region = self.region
@@ -157,13 +150,13 @@ class RegionMachine:
             elif not isinstance(change, CommitMerge):
                 self._prepare_or_roll_back(region, change)
             elif not self._take_over_source(region, change):
-                self._index -= 1
+                self.index -= 1
                 return True
             if self.observer is not None and self.region is not region:
                 self.observer.end("epoch-not-match")
         # While the region is merging, its log must keep the entries that the target needs: see ``merge``.
-        if self._index - self._flushed_index >= _FLUSH_EVERY and self.merging is None:
-            self._counts[reach.FLUSHES] += 1
+        if self.index - self._flushed_index >= _FLUSH_EVERY and self.merging is None:
+            self.counts[reach.FLUSHES] += 1
             self.flush()
         return False
 
@@ -175,25 +168,25 @@ class RegionMachine:
         right = wire.Region(split.new_id, split.key, whole.end, epoch, whole.peers)
         data = self.data.split(split.key)
         self.region = wire.Region(whole.id, whole.start, split.key, epoch, whole.peers)
-        self._counts[reach.SPLITS] += 1
+        self.counts[reach.SPLITS] += 1
         self.flush()
-        self._on_split(right, data)
+        self.on_split(right, data)
 
     def _prepare_or_roll_back(self, region: wire.Region, change: PrepareMerge | RollbackMerge) -> None:
         epoch = wire.RegionEpoch(region.epoch.conf_ver, region.epoch.version + 1)
         self.region = wire.Region(region.id, region.start, region.end, epoch, region.peers)
         prepares = isinstance(change, PrepareMerge)
-        self.merging = Merging(self._index, change.target, change.first_index) if prepares else None
+        self.merging = Merging(self.index, change.target, change.first_index) if prepares else None
         self.flush()
         if prepares:
-            self._on_prepare_merge()
+            self.on_prepare_merge()
 
     def _take_over_source(self, region: wire.Region, merge: CommitMerge) -> bool:
         """Extend this region by the key range and the data of the region that merges into it, and return True.
 
         Return False if this server's replica of that region has to catch up first.
         """
-        source = self._remove_source(merge)
+        source = self.remove_source(merge)
         if source is None:
             return False
         start, end = region.start, region.end
@@ -206,14 +199,14 @@ class RegionMachine:
         self.region = wire.Region(region.id, start, end, epoch, region.peers)
         self.data.add(source.data)
         self.merged += (*source.merged, merge.source.id)
-        self._counts[reach.MERGES] += 1
+        self.counts[reach.MERGES] += 1
         self.flush()
         return True
 
     def flush(self) -> None:
         """Make the applied state durable."""
         self.data.flush()
-        self._flushed_index = self._index
+        self._flushed_index = self.index
 
     def collect_garbage(self, safe_point: int) -> None:
         """Remove old versions, except while the region is merging. Each replica does this by itself, as in TiKV."""
@@ -221,7 +214,7 @@ class RegionMachine:
             self.flush()
             versions = sum(map(len, self.data.write.values()))
             self.data.collect_garbage(safe_point)
-            self._counts[reach.VERSIONS_COLLECTED] += versions - sum(map(len, self.data.write.values()))
+            self.counts[reach.VERSIONS_COLLECTED] += versions - sum(map(len, self.data.write.values()))
 
     def flushed(self) -> int:
         """Return the last entry whose effect is on disk."""
@@ -230,18 +223,18 @@ class RegionMachine:
     def lose_unflushed(self) -> None:
         """Return to the last flush, because the process was killed."""
         self.data.lose_unflushed()
-        self._index = self._flushed_index
+        self.index = self._flushed_index
 
     def snapshot(self) -> RegionSnapshot:
         """Return a copy of the state."""
         assert self.region is not None
-        return RegionSnapshot(self._index, self.region, self.data.snapshot(), self.merging, self.merged)
+        return RegionSnapshot(self.index, self.region, self.data.snapshot(), self.merging, self.merged)
 
     def restore(self, snapshot: RegionSnapshot) -> None:
         """Replace the state by a snapshot."""
         data = Mvcc()
         data.restore(snapshot.data)
-        self._counts[reach.SNAPSHOTS] += bool(data.write)
+        self.counts[reach.SNAPSHOTS] += bool(data.write)
         self.merging = snapshot.merging
         self.merged = snapshot.merged
         self.replace(snapshot.region, snapshot.index, data)
@@ -249,7 +242,7 @@ class RegionMachine:
     def replace(self, region: wire.Region, index: int, data: Mvcc) -> None:
         """Replace the region's metadata, its applied log index and its data, and flush them to disk."""
         self.region = region
-        self._index = index
+        self.index = index
         self.data = data
         self.flush()
-        self._on_restore(region)
+        self.on_restore(region)

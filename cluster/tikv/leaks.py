@@ -1,4 +1,7 @@
-"""Reads what the stores of a cluster in Docker use, and what they hold once they are idle. It judges nothing."""
+"""Reads what the stores of a cluster in Docker use, and what they hold once they are idle. It judges nothing.
+
+The timers in the settings of TiKV decide the bounds for leaks.
+"""
 
 import asyncio
 import contextlib
@@ -7,6 +10,7 @@ import re
 import time
 import zlib
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from dataclasses import KW_ONLY, InitVar, dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,14 +21,15 @@ from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.process_usage import seen_by, usage_of
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.releases import lacks
-from quorumquake.cluster.tikv.settings.leaks import longest_leak_timers
-from quorumquake.cluster.tikv.settings.values import Table
+from quorumquake.cluster.tikv.settings.timers import positive_number
+from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 from quorumquake.cluster.tikv.setup.layout import DATA
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
 from quorumquake.cluster.tikv.status.metrics_page import fetch_page, samples_in
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.records import leaks
 from quorumquake.harness.records.leaks import HOLDINGS, Reading
+from quorumquake.harness.records.stalls.bound import MARGIN
 from quorumquake.harness.records.usage import Usage
 
 _PAGE_S: Final = 10.0
@@ -50,6 +55,10 @@ _AT_LEVEL: Final = ("tikv_engine_num_files_at_level",)
 _NAMES: Final = "|".join(series[0] for series in (*_GAUGES.values(), _OLDEST, _STARTED, _AT_LEVEL))
 _SNAPSHOT_FILE: Final = re.compile(r"(gen|rev)_(\d+)_\d+_\d+\.meta")
 _IMPORT_FILE: Final = re.compile(r"[0-9a-f-]{36}_(\d+)_(\d+)_(\d+)_[a-z]+_2\.sst")  # older names may stay for a week
+_KEEPALIVE: Final = (("time", "10s"), ("timeout", "3s"))
+_CLEAN_TICKS: Final = "raftstore.clean-stale-ranges-tick"
+_NEVER_MS: Final = 365 * 24 * 3_600_000
+_GAUGES_MS: Final = 10_000  # a store refreshes its slowest gauges at this interval, which no setting changes
 
 
 class _Store(NamedTuple):
@@ -65,6 +74,7 @@ class _Store(NamedTuple):
     preloaded: int = 0
 
 
+@dataclass(eq=False)
 class StoreHoldings:
     """Implements ``cluster.facilities.Holdings``.
 
@@ -76,20 +86,15 @@ class StoreHoldings:
         shares_machine: whether the stores are processes of this machine.
     """
 
-    def __init__(
-        self,
-        api: PdApi,
-        hosts: Mapping[str, Host],
-        name_at: Callable[[str], str],
-        settings: Callable[[], Sequence[Table]],
-        *,
-        shares_machine: bool,
-    ) -> None:
-        self._api = api
-        self._hosts = hosts
-        self._name_at = name_at
+    api: PdApi
+    hosts: Mapping[str, Host]
+    name_at: Callable[[str], str]
+    settings: InitVar[Callable[[], Sequence[Table]]]
+    _: KW_ONLY
+    shares_machine: bool
+
+    def __post_init__(self, settings: Callable[[], Sequence[Table]]) -> None:
         self._timers = functools.cache(lambda: longest_leak_timers(settings()))  # lazy: ``settings`` is costly
-        self._shares_machine = shares_machine
 
     def bounds_ms(self) -> dict[str, int]:
         """Return how long an idle store may keep each holding."""
@@ -97,7 +102,7 @@ class StoreHoldings:
 
     async def usage(self, time_ns: int, may_read_disks: Callable[[], bool]) -> list[Usage]:
         """Measure each store that runs. No fault begins between a call of ``may_read_disks`` and the reading."""
-        stores = [name for name, host in self._hosts.items() if host.role == "tikv"]
+        stores = [name for name, host in self.hosts.items() if host.role == "tikv"]
         return [
             Usage(time_ns, node, **used)
             for node in stores
@@ -111,14 +116,14 @@ class StoreHoldings:
         preload they do not, because its replicas would seem to be removed ones.
         """
         try:
-            infos, regions = await self._api.stores(), await self._api.regions()
-            idle = (await self._api.preloaded()).replicas
+            infos, regions = await self.api.stores(), await self.api.regions()
+            idle = (await self.api.preloaded()).replicas
         except PdError:
             return []
         digest = zlib.crc32(repr([*((region.id, region.epoch) for region in regions), *idle.items()]).encode())
         stores = [self._store(info, regions, idle) for info in infos if info.state == "Up" and info.status_address]
         highest = max((region.id for region in regions), default=0)
-        async with self._api.access.http_client(_PAGE_S) as client:
+        async with self.api.access.http_client(_PAGE_S) as client:
 
             async def read_one(store: _Store) -> Reading:
                 reading = await self._read(client, store, Reading(time_ns, store.node, regions=digest))
@@ -129,13 +134,13 @@ class StoreHoldings:
             return await asyncio.gather(*(read_one(store) for store in stores if nodes is None or store.node in nodes))
 
     def _store(self, info: StoreInfo, regions: Sequence[PdRegion], idle: Mapping[int, int]) -> _Store:
-        url = self._api.access.url(reachable_status_address(info.address, info.status_address), "")
+        url = self.api.access.url(reachable_status_address(info.address, info.status_address), "")
         epochs = {region.id: region.epoch for region in regions if info.id in region.stores}
-        return _Store(self._name_at(info.address), url, epochs, info.version, idle.get(info.id, 0))
+        return _Store(self.name_at(info.address), url, epochs, info.version, idle.get(info.id, 0))
 
     async def pid_of(self, node: str) -> int:
         """Return the process of a node's server; 0 if it is no process of this machine."""
-        return (await self._hosts[node].state()).pid if self._shares_machine and node in self._hosts else 0
+        return (await self.hosts[node].state()).pid if self.shares_machine and node in self.hosts else 0
 
     async def _read(self, client: httpx.AsyncClient, store: _Store, empty: Reading) -> Reading:
         if (page := await fetch_page(client, f"{store.url}/metrics", _PAGE_S, may_compress=False)) is None:
@@ -215,3 +220,47 @@ async def _removed_replicas(client: httpx.AsyncClient, store: _Store, highest: i
                 if state is not None and not isinstance(state, Answer):
                     found.append(f"replica {state.peer} of region {region}")
     return found
+
+
+class LeakTimers(NamedTuple):
+    """How long an idle store may keep each holding, and the age from which an unsent snapshot is a leak."""
+
+    bounds_ms: dict[str, int]
+    unsent_snapshot_ms: int
+
+
+def leak_timers_of(tikv: Table) -> LeakTimers:
+    """Return the timers of a store with these settings. docs/checks.md#leaks names them."""
+
+    def of_raftstore(name: str, default: str) -> int:
+        return duration_ms(tikv, f"raftstore.{name}", default)
+
+    check_ms = of_raftstore("peer-stale-state-check-interval", "5m")
+    own_ms = {
+        leaks.WAITING_LOCKS: _wait_ms(tikv, "wait-for-lock-timeout", 1000)
+        + _wait_ms(tikv, "wake-up-delay-duration", 20),
+        leaks.SNAPSHOT_FILES: of_raftstore("snap-mgr-gc-tick-interval", "1m"),
+        leaks.IMPORT_FILES: of_raftstore("cleanup-import-sst-interval", "10m"),
+        # A replica asks PD after the first two timers, and one such round may fail.
+        leaks.REPLICAS: 2 * (of_raftstore("max-leader-missing-duration", "2h") + check_ms) + check_ms,
+        # The gauge lags by one pass.
+        leaks.RANGES: 2 * of_raftstore("region-worker-tick-interval", "1s") * positive_number(tikv, _CLEAN_TICKS, 10),
+    }
+    vanished_client_ms = sum(duration_ms(tikv, f"server.grpc-keepalive-{key}", usual) for key, usual in _KEEPALIVE)
+    bounds_ms = {name: MARGIN * (vanished_client_ms + _GAUGES_MS + own_ms.get(name, 0)) for name in leaks.HOLDINGS}
+    never = {name: _NEVER_MS for name, interval in own_ms.items() if not interval}  # 0 turns a tick off
+    return LeakTimers(bounds_ms | never, of_raftstore("snap-gc-timeout", "4h"))
+
+
+def longest_leak_timers(stores: Sequence[Table]) -> LeakTimers:
+    """Return the longest value of each timer among stores with these settings."""
+    timers = list(map(leak_timers_of, stores))
+    bounds_ms = {name: max(store.bounds_ms[name] for store in timers) for name in leaks.HOLDINGS}
+    return LeakTimers(bounds_ms, max(store.unsent_snapshot_ms for store in timers))
+
+
+def _wait_ms(settings: Table, name: str, default_ms: int) -> int:
+    """Return a duration of pessimistic transactions, which may also be a number of milliseconds."""
+    key = f"pessimistic-txn.{name}"
+    value = value_at(settings, key, default_ms)
+    return value if isinstance(value, int) else duration_ms(settings, key, "")

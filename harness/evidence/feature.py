@@ -1,6 +1,7 @@
 """Saves the MVCC records of the keys of anomalies: after the check, and in a deep run also at the first anomaly."""
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.table_rows import stored
+from quorumquake.harness.check.background import BackgroundChecks, EpochJob, EpochOutcome
 from quorumquake.harness.check.one_history import Check, acceptable_names
 from quorumquake.harness.check.parts import load_common
 from quorumquake.harness.config.capabilities.deep import DeepOptions
@@ -19,9 +21,8 @@ from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Incident
-from quorumquake.harness.evidence.early_check import EarlyCheck
 from quorumquake.harness.evidence.keys import AnomalyCase, KeyFinder, entries_of, merge_keys
-from quorumquake.harness.feature import BackgroundTask, Feature, Stage
+from quorumquake.harness.feature import BackgroundTask, Feature, Features, Stage
 from quorumquake.harness.feature.rare_hooks import (
     FollowsAnomalies,
     LimitsSafePoint,
@@ -34,7 +35,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Occasion
 from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import traits_of
 lazy from quorumquake.cluster.tikv.access import Access
@@ -43,6 +44,9 @@ lazy from quorumquake.cluster.tikv.clients.client_go import build, mvcc
 MOST_KEYS: Final = 64
 MOST_ANOMALIES: Final = 40
 MOST_EPOCHS: Final = 3  # the most epochs whose histories are loaded again
+LEAST_PAUSE_S: Final = 3.0
+PAUSE_FACTOR: Final = 20  # times the CPU time of the last check, so that the checks take 5 % of a core
+_POLL_S: Final = 0.2
 
 
 class MvccEvidence(Feature, SavesEvidence, ObservesEpochs, FollowsAnomalies, LimitsSafePoint):
@@ -168,3 +172,38 @@ class MvccEvidence(Feature, SavesEvidence, ObservesEpochs, FollowsAnomalies, Lim
                 replace(asked, encoded=read.encoded, region=read.region, replicas=replicas, missing=read.missing)
             )
         return replace(capture, keys=keys, safe_point=found.safe_point, missing="")
+
+
+class EarlyCheck:
+    """Runs the checkers of the workload again and again in a child process, so that no operation waits for them.
+
+    Attributes:
+        grown: the epochs with entries that no check has seen; the caller adds to it.
+        found: the first anomalies; the caller may add some that were detected in another way.
+    """
+
+    def __init__(self, folder: RunFolder, features: Features) -> None:
+        self._checks = BackgroundChecks(folder, features)
+        self._due_s = 0.0
+        self._epoch = 0
+        self.grown: set[int] = set()
+        self.found: list[Anomaly] = []
+
+    async def wait_for_anomaly(self) -> None:
+        """Check until ``found`` has an anomaly. A check that fails is skipped: the one after the run decides."""
+        self._pause(0)
+        with contextlib.closing(self._checks):
+            while not self.found:
+                await asyncio.sleep(_POLL_S)
+                if self.grown and not self._checks and asyncio.get_running_loop().time() >= self._due_s:
+                    self._epoch = min(self.grown)
+                    self.grown.remove(self._epoch)
+                    self._checks.submit(EpochJob(self._epoch, is_sealed=False), self._on_outcome)
+                self._checks.poll()
+
+    def _on_outcome(self, outcome: EpochOutcome) -> None:
+        self.found += [msgspec.structs.replace(anomaly, epoch=self._epoch) for anomaly in outcome.anomalies]
+        self._pause(LEAST_PAUSE_S if outcome.error else outcome.took_s)  # after an error, a new process must start
+
+    def _pause(self, cpu_s: float) -> None:
+        self._due_s = asyncio.get_running_loop().time() + max(LEAST_PAUSE_S, PAUSE_FACTOR * cpu_s)

@@ -6,6 +6,7 @@ import shutil
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -100,29 +101,24 @@ class WindDown(Feature):
         return unless(generator, partial(self.run.is_stopping, StopMode.WIND_DOWN)) if phase == "main" else generator
 
 
+@dataclass(eq=False)
 class MemoryWatch:
     """Estimates the memory that the check of a growing history needs, and ends the run early if it would not fit."""
 
-    def __init__(
-        self,
-        spec: RunSpec,
-        history: Path,
-        has_epochs: bool,
-        say: Callable[[str], object],
-        end_early: Callable[[str], object],
-    ) -> None:
-        self._spec = spec
-        self._history = history
-        self._say = say
-        self._end_early = end_early
-        self._profile = profile_of(spec.workload)
+    spec: RunSpec
+    history: Path
+    has_epochs: bool  # then only the first one is watched, whose file moves at its end
+    say: Callable[[str], object]
+    end_early: Callable[[str], object]
+
+    def __post_init__(self) -> None:
+        self._profile = profile_of(self.spec.workload)
         self._memory = Memory()
         self._at_start = self._memory.room(), resident(os.getpid())
         self._operations = 0
         self._next_size = math.inf if os.environ.get(OFF) else float(SMALL)
         self._first: Extent | None = None
-        self._has_epochs = has_epochs  # then only the first one is watched, whose file moves at its end
-        self._has_projected = self._has_epochs
+        self._has_projected = self.has_epochs
 
     def observe(self, op: Op) -> None:
         """Count an invocation, and now and then estimate the memory needed to check the history.
@@ -137,9 +133,9 @@ class MemoryWatch:
         if self._operations % _EVERY:
             return
         try:
-            if (size := self._history.stat().st_size) < self._next_size:
+            if (size := self.history.stat().st_size) < self._next_size:
                 return
-            extent = Extent(self._operations, extent_of(Source.open(self._history)).numbers)
+            extent = Extent(self._operations, extent_of(Source.open(self.history)).numbers)
         except OSError, UsageError:  # the recorder reports what is wrong with the file
             return
         self._next_size = size * _STEP
@@ -148,19 +144,19 @@ class MemoryWatch:
         room = self._room()
         if room is not None and need > max(budget(room), LEAST):
             self._next_size = math.inf
-            advice = "--epoch-size" if self._has_epochs else "--rate"
-            self._end_early(
-                f"the main phase lasted only {op.time / SECOND:,.0f} of {self._spec.time_limit_s:,.0f} s, because its"
+            advice = "--epoch-size" if self.has_epochs else "--rate"
+            self.end_early(
+                f"the main phase lasted only {op.time / SECOND:,.0f} of {self.spec.time_limit_s:,.0f} s, because its"
                 f" check already {needs(need + overhead(room), room)}. Use a shorter --time-limit or a lower {advice}"
             )
-        elif not self._has_projected and (op.time >= min(_EARLY_NS, self._spec.time_limit_ns / 10) or need > LEAST):
+        elif not self._has_projected and (op.time >= min(_EARLY_NS, self.spec.time_limit_ns / 10) or need > LEAST):
             self._project(self._first, extent, op.time / SECOND, room)
 
     def _room(self) -> Room | None:
         """Return the memory that the check would get, including what a Docker cluster frees when the run removes it."""
         now = self._memory.room()
         before, own = self._at_start
-        if now is None or before is None or not self._spec.docker or self._spec.cluster_choice.kept:
+        if now is None or before is None or not self.spec.docker or self.spec.cluster_choice.kept:
             return now
         return max(now, before._replace(free=before.free - resident(os.getpid()) + own), key=lambda room: room.usable)
 
@@ -178,13 +174,14 @@ class MemoryWatch:
         def need_at(seconds: float) -> float:
             factor = seconds / passed_s
             then = Extent(now.operations * factor, now.numbers * factor**power)
-            of_cluster = SIMULATED * (then.operations - now.operations) if self._spec.simulated else 0
+            of_cluster = SIMULATED * (then.operations - now.operations) if self.spec.simulated else 0
             return self._profile.cost.of(then) + of_cluster
 
-        if sentence := outlook(f"judging by its first {passed_s:,.0f} s", need_at, self._spec.time_limit_s, room):
-            self._say(sentence)
+        if sentence := outlook(f"judging by its first {passed_s:,.0f} s", need_at, self.spec.time_limit_s, room):
+            self.say(sentence)
 
 
+@dataclass(eq=False)
 class DiskWatch:
     """Forecasts the disk space that a run needs, and ends the run before the disk is full.
 
@@ -197,22 +194,15 @@ class DiskWatch:
         records: further files that grow with the history. They are never compressed.
     """
 
-    def __init__(
-        self,
-        folder: RunFolder,
-        limit_ns: int,
-        plain_ops: float,
-        say: Callable[[str], None],
-        end: Callable[[str], None],
-        *,
-        records: Sequence[Path] = (),
-    ) -> None:
-        self._records = records
-        self._folder = folder
-        self._limit_ns = limit_ns
-        self._plain_ops = plain_ops
-        self._say = say
-        self._end = end
+    folder: RunFolder
+    limit_ns: int
+    plain_ops: float
+    say: Callable[[str], None]
+    end: Callable[[str], None]
+    _: KW_ONLY
+    records: Sequence[Path] = ()
+
+    def __post_init__(self) -> None:
         self._operations = self._time_ns = 0
         self._is_projected = False
         self._next_look = 0.0
@@ -224,7 +214,7 @@ class DiskWatch:
 
     def tick(self) -> None:
         """Announce once how much disk the run will need; regularly check free space, and end the run if it is low."""
-        enough = self._operations >= min(SAMPLE_OPS, self._plain_ops / 2) or self._time_ns >= SAMPLE_NS
+        enough = self._operations >= min(SAMPLE_OPS, self.plain_ops / 2) or self._time_ns >= SAMPLE_NS
         with suppress(OSError):
             if enough and not self._is_projected and self._operations and self._time_ns:
                 self._is_projected = True
@@ -234,25 +224,25 @@ class DiskWatch:
                 self._look()
 
     def _project(self) -> None:
-        history = self._folder.history
-        columns = self._folder.columns
+        history = self.folder.history
+        columns = self.folder.columns
         written = history.stat().st_size
         with history.open("rb") as file:
             file.seek(max(written - _TAIL, 0))
             tail = file.read(_TAIL)
-        operations = self._operations * self._limit_ns / self._time_ns
-        need = min(operations, self._plain_ops) * (written + columns.stat().st_size) / self._operations
-        if operations > self._plain_ops:
+        operations = self._operations * self.limit_ns / self._time_ns
+        need = min(operations, self.plain_ops) * (written + columns.stat().st_size) / self._operations
+        if operations > self.plain_ops:
             packed = written * len(zlib.compress(tail, LEVEL)) / max(len(tail), 1) / self._operations
-            need = max(need + self._plain_ops * packed, operations * packed)
-        need += sum(path.stat().st_size for path in self._records if path.exists()) * self._limit_ns / self._time_ns
-        free = shutil.disk_usage(self._folder.path).free
+            need = max(need + self.plain_ops * packed, operations * packed)
+        need += sum(path.stat().st_size for path in self.records if path.exists()) * self.limit_ns / self._time_ns
+        free = shutil.disk_usage(self.folder.path).free
         if need >= min(NOTABLE, free - RESERVE):
             fits = "" if need < free - RESERVE else ", so it will end early"
-            self._say(f"at this rate the run needs about {size(need)} of disk; {size(free)} are free{fits}")
+            self.say(f"at this rate the run needs about {size(need)} of disk; {size(free)} are free{fits}")
 
     def _look(self) -> None:
-        free = shutil.disk_usage(self._folder.path).free
-        first = (self._folder.history, EpochFolder(self._folder, 0).history)
+        free = shutil.disk_usage(self.folder.path).free
+        first = (self.folder.history, EpochFolder(self.folder, 0).history)
         if free < RESERVE + sum(file.stat().st_size for file in first if file.exists()) // RESERVE_SHARE:
-            self._end(f"only {size(free)} are free on the disk of {self._folder.path}")
+            self.end(f"only {size(free)} are free on the disk of {self.folder.path}")

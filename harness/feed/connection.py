@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final, Protocol, cast
 
 from quorumquake.cluster.api import Store
@@ -29,6 +30,7 @@ def now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
+@dataclass(eq=False)
 class FeedConnection:
     """The client, the record and the tasks of a subscriber.
 
@@ -42,24 +44,18 @@ class FeedConnection:
         failure: the first error of a task.
     """
 
-    def __init__(
-        self,
-        store: FeedStore,
-        record: CommitRecord,
-        *,
-        others_may_collect: bool,
-        name_at: Callable[[str], str] = str,
-        false_starts: Stream | None = None,
-    ) -> None:
-        self.store = store
-        self.record = record
-        self.name_at = name_at
+    store: FeedStore
+    record: CommitRecord
+    _: KW_ONLY
+    others_may_collect: bool
+    name_at: Callable[[str], str] = str
+    false_starts: Stream | None = None
+
+    def __post_init__(self) -> None:
         self.numbers = itertools.count()
         self.newest_ts = 0
         self.ended = asyncio.Event()
         self.failure: BaseException | None = None
-        self._others_may_collect = others_may_collect
-        self._false_starts = false_starts
         self._safe_point = 0
         # A TaskGroup would cancel them in the order of a set, and a seed would no longer decide the record.
         self._tasks: list[asyncio.Task[None]] = []
@@ -86,7 +82,7 @@ class FeedConnection:
 
     async def subscribe(self, start: bytes, end: bytes, checkpoint: int) -> Subscription:
         """Ask the region of ``start`` for the commits above ``checkpoint``. Raises StoreError."""
-        draw = self._false_starts
+        draw = self.false_starts
         if draw is None or not draw.chance(1, _FALSE_START_ONE_IN):
             return await self.store.subscribe(start, end, checkpoint)
         after_us = round(_LONGEST_FALSE_START_US ** (draw.between(0, 100) / 100))
@@ -101,7 +97,7 @@ class FeedConnection:
 
     async def note_safe_point(self) -> None:
         """If other programs may collect garbage, record their highest possible safe point. Raises StoreError."""
-        if self._others_may_collect and (ts := await self.store.highest_safe_point()) > self._safe_point:
+        if self.others_may_collect and (ts := await self.store.highest_safe_point()) > self._safe_point:
             self._safe_point = ts
             self.record.add(SafePoint(ts))
 

@@ -3,8 +3,20 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.releases import CALLS_SINCE, Release, has_call, is_older, release_name
+from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
+from quorumquake.cluster.tikv.releases import (
+    CALLS_SINCE,
+    FIELDS_SINCE,
+    REQUESTS_SINCE,
+    SCANS_MEMORY_LOCKS_SINCE,
+    Release,
+    has_call,
+    is_older,
+    release_name,
+)
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.records.fuzz.request_steps import FLASHBACK_IN_MEMORY
+from quorumquake.harness.records.fuzz.requests import UNKNOWN_FIELD
 from quorumquake.harness.records.fuzz.steps import EDGES, ORDERS, SUBSCRIBE
 from quorumquake.harness.records.shipped import shipped_findings
 
@@ -52,3 +64,34 @@ def too_new(versions: Sequence[str], calls: Mapping[str, Release], vouched: Coll
             reason = f"a store has the version {lacking[0]}" if lacking[0] else "a version is unknown"
             reasons[kind] = reason if is_older(lacking[0], since) else f"{reason}; try --with if it is new enough"
     return reasons
+
+
+def requests_left_out(
+    versions: Sequence[str], vouched: Collection[str], *, replicas: int, has_ttl: bool
+) -> dict[str, str]:
+    """Return the kinds of single requests that some build may lack, each with the reason. Raises like ``too_new``."""
+    reasons = too_new(versions, REQUESTS_SINCE, vouched)
+    for known in (shipped_findings()[name] for name in FEED_PANICS):
+        if any(map(known.affects, versions)):
+            reasons["subscribe"] = f"it can make TiKV panic: {known.link}"
+    if any(map((known := shipped_findings()["unprotected-rollback"]).affects, versions)):
+        reasons["wait"] = f"a rollback without a record can stop the resolved timestamp: {known.link}"
+    # The clients avoid this bug by resolving the locks in memory, so a scan must show them.
+    if older := [version for version in versions if is_older(version, SCANS_MEMORY_LOCKS_SINCE)]:
+        reasons[FLASHBACK_IN_MEMORY] = f"it can hang on TiKV {older[0]}: {shipped_findings()['stuck-flashback'].link}"
+    if replicas == 1:
+        reasons["change-leader"] = "it needs --kv 3"
+    if not has_ttl:
+        reasons |= dict.fromkeys(("ttl", "expiring"), "it needs API version 2, as with --keyspace DEFAULT")
+    return reasons
+
+
+def lacking_fields(versions: Collection[str]) -> tuple[str, ...]:
+    """Return the fields of answers that one of these versions may lack, and another one may have.
+
+    ``UNKNOWN_FIELD`` stands for all that our kvproto lacks: we cannot know which version has added them.
+    """
+    if len(set(versions)) == 1:
+        return ()
+    named = (name for name in FIELDS_SINCE if not all(has_call(version, name, FIELDS_SINCE) for version in versions))
+    return (*named, UNKNOWN_FIELD)

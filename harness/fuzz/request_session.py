@@ -16,11 +16,11 @@ from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.fuzz.calls import lacking_fields, requests_left_out
 from quorumquake.harness.fuzz.crashes import CrashTrials
 from quorumquake.harness.fuzz.lockstep import Lockstep, servers_of
 from quorumquake.harness.fuzz.request_search import RequestSearch
 from quorumquake.harness.fuzz.requests.ahead import DrawsAhead
-from quorumquake.harness.fuzz.requests.calls import lacking_fields, left_out
 from quorumquake.harness.fuzz.requests.lanes import RequestLanes
 from quorumquake.harness.fuzz.servers import versions_of
 from quorumquake.harness.fuzz.session import FuzzSession
@@ -187,4 +187,4 @@ class RequestSession(FuzzSession):
             self._watched.lacking = lacking_fields([*self._result.versions, *self._result.against_versions])
         versions = [*self._result.versions, *self._result.against_versions]
         replicas = self.cluster.describe().get("max_replicas", 1)
-        return left_out(versions, self._vouched, replicas=replicas, has_ttl=bool(self._access.keyspace))
+        return requests_left_out(versions, self._vouched, replicas=replicas, has_ttl=bool(self._access.keyspace))

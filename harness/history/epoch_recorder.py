@@ -3,6 +3,7 @@
 import contextlib
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
@@ -20,6 +21,7 @@ _AT: Final = b'"%b":%%d}}' % AT.encode()
 _DECODE: Final = msgspec.json.Decoder(Op).decode
 
 
+@dataclass(eq=False)
 class EpochRecorder:
     """A recorder that writes each entry to the history of its epoch, or to the common history.
 
@@ -37,20 +39,14 @@ class EpochRecorder:
         written: the number of entries of clients in each epoch that is not sealed.
     """
 
-    def __init__(
-        self,
-        folder: RunFolder,
-        make_encoder: Callable[[], RowEncoder],
-        observe: Observer,
-        observer_of: Callable[[int], Observer | None],
-        on_long: Callable[[], None],
-    ) -> None:
-        self._folder = folder
-        self._make_encoder = make_encoder
-        self._observe = observe
-        self._observer_of = observer_of
-        self._on_long = on_long
-        self._open = {0: Recorder(folder.history, folder.columns, make_encoder(), observer_of(0))}
+    folder: RunFolder
+    make_encoder: Callable[[], RowEncoder]
+    observe: Observer
+    observer_of: Callable[[int], Observer | None]
+    on_long: Callable[[], None]
+
+    def __post_init__(self) -> None:
+        self._open = {0: Recorder(self.folder.history, self.folder.columns, self.make_encoder(), self.observer_of(0))}
         self._common: Recorder | None = None
         self._of_nemesis: list[bytes] = []  # before the first border, for the common history
         self._in_force = _FaultsInForce()
@@ -90,7 +86,7 @@ class EpochRecorder:
         self.ops += 1
         if op.process == NEMESIS:
             self._spread(op)
-        self._observe(op)
+        self.observe(op)
         return op
 
     def _spread(self, op: Op) -> None:
@@ -109,11 +105,11 @@ class EpochRecorder:
         if op.process == NEMESIS or op.is_between_epochs:
             return self._common
         if op.epoch not in self._open:
-            epoch = EpochFolder(self._folder, op.epoch)
+            epoch = EpochFolder(self.folder, op.epoch)
             with self._writing():
                 epoch.path.mkdir()
             self._open[op.epoch] = Recorder(
-                epoch.history, epoch.columns, self._make_encoder(), self._observer_of(op.epoch)
+                epoch.history, epoch.columns, self.make_encoder(), self.observer_of(op.epoch)
             )
         return self._open[op.epoch]
 
@@ -122,8 +118,8 @@ class EpochRecorder:
 
         The history so far becomes that of epoch 0. Its nemesis entries also begin the file that all epochs share.
         """
-        run = self._folder
-        first = EpochFolder(self._folder, 0)
+        run = self.folder
+        first = EpochFolder(self.folder, 0)
         draft = run.path / f".{run.epochs.name}"  # a kill must not leave half of the nemesis
         with self._writing():
             (draft / first.path.name).mkdir(parents=True)
@@ -134,13 +130,13 @@ class EpochRecorder:
             draft.rename(run.epochs)
             self._common = common
             self._of_nemesis = []
-            self._on_long()
+            self.on_long()
             run.history.rename(first.history)
             with contextlib.suppress(FileNotFoundError):
                 run.columns.rename(first.columns)
 
     def _writing(self) -> contextlib.AbstractContextManager[None]:
-        return EnvironmentFailure.wrapping(OSError, f"cannot record to {self._folder.epochs}")
+        return EnvironmentFailure.wrapping(OSError, f"cannot record to {self.folder.epochs}")
 
     def seal(self, number: int) -> None:
         """Close the history of an epoch, which gets no more entries."""

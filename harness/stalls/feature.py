@@ -32,11 +32,9 @@ from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.probes import PROBES, Begin, End, Subject
 from quorumquake.harness.records.stalls.settling import SweptLock
-from quorumquake.harness.stalls.first_look import FirstLookProbe
+from quorumquake.harness.stalls.first_look import FirstLookProbe, WaitNotice
 from quorumquake.harness.stalls.locks import LockProbe
-from quorumquake.harness.stalls.notice import WaitNotice
-from quorumquake.harness.stalls.prober import Prober
-from quorumquake.harness.stalls.record import ProbeRecord
+from quorumquake.harness.stalls.prober import Prober, ProbeRecord
 from quorumquake.harness.stalls.steps import PATIENCE, settle
 from quorumquake.harness.stalls.surroundings import FaultWatch, KeyWatch, creates_cluster, show_live, watches
 from quorumquake.harness.stalls.watch import Watch

@@ -4,6 +4,7 @@ A write renews the index that a safe timestamp waits for, and wakes a hibernatin
 region first gets only questions that its stores answer from memory, and gets reads once its replicas agree.
 """
 
+import math
 from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
@@ -14,9 +15,10 @@ from msgspec.structs import replace
 from quorumquake.checkers.stalls.explain import symptom_of
 from quorumquake.cluster.api.stalls import Answer, Route, SafeTs
 from quorumquake.cluster.api.store import LOGICAL_BITS
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState, Subject
 from quorumquake.harness.stalls import agreement
-from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import SWEEP_NS, Prober
 from quorumquake.harness.system.aio import all_of
 
@@ -24,6 +26,7 @@ _GRACE_NS: Final = 6 * SWEEP_NS  # in which a probe may still pass although the 
 _NO_STATE: Final = "a server does not reveal its state"
 _HAS_ENDED: Final = "a server has ended"
 _NAMES: Final = frozendict({"timestamps": "timestamp of PD", **WITHOUT_WRITE})
+_QUIET_SHARE: Final = 4  # of the bound; a sound cluster often needs an election, or a round of resolved timestamps
 
 
 @dataclass
@@ -251,3 +254,20 @@ def _attempt(subject: Subject, route: Route, leader: str, error: str, mark: int 
     """Return the record of a probe. A new epoch counts as progress, as does a new ``mark``."""
     leaders = (leader,) if leader else ()
     return Attempt(*subject, leader, error, mark=mark + sum(route.epoch), leaders=leaders, voters=route.voters)
+
+
+class WaitNotice:
+    """Speaks once a failure has lasted for a quarter of the bound, and again before the wait exceeds what it said."""
+
+    def __init__(self, say: Callable[[str], None], clock: Clock, bound_ns: int) -> None:
+        self._say = say
+        self._clock = clock
+        self._quiet_ns = bound_ns // _QUIET_SHARE
+        self._said_until = 0
+
+    def waits(self, symptom: str, waited_ns: int, left_ns: int) -> None:
+        """Note that the run has waited so long for ``symptom`` to pass, and gives up after ``left_ns`` more."""
+        until = self._clock.now() + left_ns
+        if waited_ns >= self._quiet_ns and until > self._said_until + self._quiet_ns:
+            self._said_until = until
+            self._say(f"waiting up to {math.ceil(left_ns / SECOND)} s for a suspected stall: {printable(symptom, 200)}")

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from quorumquake.checkers.stalls.sweeps import StallFinder
 from quorumquake.cluster.api.stalls import Answer, Probes, Route
 from quorumquake.cluster.api.store import LOGICAL_BITS
+from quorumquake.harness.core.record import Writer
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
-from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
-from quorumquake.harness.stalls.record import ProbeRecord
+from quorumquake.harness.records.stalls.probes import Attempt, Begin, Conditions, Entry, ReplicaState, Subject, Sweep
 from quorumquake.harness.stalls.routing import DEADLINE_S, Deadlines, Request, Router
 from quorumquake.harness.system.aio import all_of, cancel_all
 
@@ -305,3 +305,19 @@ def key_name(key: bytes) -> str:
 
 def _leads(state: ReplicaState | str) -> bool:
     return isinstance(state, ReplicaState) and state.role == "leader"
+
+
+class ProbeRecord:
+    """Writes ``probes.jsonl``, from ``begin`` on. ``syncs`` is true on a real cluster. All methods raise OSError."""
+
+    def __init__(self, begin: Begin, writer: Writer[Entry], *, syncs: bool) -> None:
+        self.begin = begin
+        self.add = writer.add
+        self._writer = writer
+        self._syncs = syncs
+        self.add(begin)
+
+    async def sync(self) -> None:
+        """Wait for the disk. If this machine's disk hangs, the stores answer pings but cannot commit."""
+        if self._syncs:
+            await asyncio.to_thread(self._writer.sync)

@@ -9,17 +9,21 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from quorumquake.checkers.stalls.checker import comparable
+from quorumquake.cluster.api.replicas import scan_replicas
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE
 from quorumquake.harness.records.stalls.settling import SettleResult
-from quorumquake.harness.stalls.comparison import compare_replicas
+from quorumquake.harness.stalls.first_look import WaitNotice
 from quorumquake.harness.stalls.locks import LockProbe
-from quorumquake.harness.stalls.notice import WaitNotice
 from quorumquake.harness.stalls.prober import Prober
 from quorumquake.harness.stalls.regions import RegionProbe
 
 PATIENCE: Final = 2  # times the bound, so that a machine that is slow at times can still prove a stall
 _LAST_TRIES_NS: Final = 10 * SECOND  # after the bound, in which a request to another replica may cure a stall
+_COMPARISON_S: Final = 15  # for all regions
+_COMPARISON_TRIES: Final = 3  # a follower learns of the last commit with the next heartbeat
+_COMPARISON_PAUSE_S: Final = 1.0
 
 
 async def wait_until_settled(
@@ -80,3 +84,32 @@ async def settle(
         led=len(regions.led),
         compared=await compare_replicas(prober, safe_point),
     )
+
+
+async def compare_replicas(prober: Prober, published_ts: int) -> int:
+    """Scan all replicas above PD's safe point and ours. Return how many regions could be compared in full.
+
+    Below the safe point, each replica collects garbage by itself.
+    """
+    of_pd = await prober.probes.safe_point()
+    if of_pd is None:
+        return 0
+    deadline = prober.clock.now() + _COMPARISON_S * SECOND
+    finished: set[int] = set()
+    compared = 0
+    for attempt in range(_COMPARISON_TRIES):
+        if all(route.id in finished for route in prober.routes):
+            break
+        await asyncio.sleep(_COMPARISON_PAUSE_S if attempt else 0)
+        await prober.load_routes()
+        for route in prober.routes:
+            left_s = (deadline - prober.clock.now()) / SECOND
+            if route.id in finished or left_s <= 0:
+                continue
+            comparison = await scan_replicas(prober.probes, prober.clock, route, max(of_pd, published_ts), left_s)
+            prober.record.add(comparison)
+            pairs = len(list(comparable(comparison)))
+            if pairs == math.comb(len(route.peers), 2):
+                finished.add(route.id)
+                compared += bool(pairs)
+    return compared

@@ -1,7 +1,7 @@
 """Joins the checker of selects, the in-memory engine and their section of the report to a run of ``table``."""
 
 import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, cast
 
@@ -10,21 +10,25 @@ from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.config.options import SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
-from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.rng import Stream, Streams
+from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.feature import CheckCase, Feature, ServerNeeds
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
+from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX
 from quorumquake.harness.records.table.selects import TABLE
 from quorumquake.harness.stored.spec import read_description
-from quorumquake.harness.table.engine import engine_settings, load_and_evict
 from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table
 lazy from quorumquake.cluster.tikv import releases
 lazy from quorumquake.cluster.tikv.access import Access
-lazy from quorumquake.cluster.tikv.pd.api import PdApi
+lazy from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 
 _PANIC: Final = "index-lookup-panic"
 _NOT_IN_KEYSPACES: Final = "a store looks for the rows of a lookup outside their keyspace"
+_WHOLE: Final = (TABLE_PREFIX, TABLE_END)
+_RULES: Final = 3  # PD's label rules; the first covers the whole table
+_LOAD_CHANCE: Final = (3, 4)
+_PAUSE_MS: Final = (200, 2500)
 
 
 def _has_keyspaces(spec: RunSpec) -> bool:
@@ -102,3 +106,25 @@ class TableReads(Feature):
                     "API version 1, and reads from leaders"
                 )
         return results
+
+
+def engine_settings(capacity_mb: int, _: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings of an engine that collects its garbage as often as TiKV allows."""
+    settings = {"enable": True, "capacity": f"{capacity_mb}MB", "gc-run-interval": "10s"}
+    return {f"in-memory-engine.{key}": value for key, value in settings.items()}
+
+
+async def load_and_evict(api: PdApi, keys: Sequence[bytes], draw: Stream, clock: Clock) -> None:
+    """Add and remove PD's label ``cache=always`` for ranges between these keys, until the task is cancelled.
+
+    A store without the engine ignores the label. PD splits regions at the ends of a labelled range.
+    """
+    rule, loads = 0, True
+    while True:
+        name = f"cache-{rule}"
+        start, end = sorted(draw.sample([*keys, *_WHOLE], 2)) if rule else _WHOLE
+        labels = {"cache": "always", "time": str(clock.now())}  # stores hear only of a rule that has changed
+        with contextlib.suppress(PdError):  # PD may be down
+            await (api.label_range(name, start, end, labels) if loads else api.remove_label(name))
+        await clock.sleep_until(clock.now() + draw.between(*_PAUSE_MS) * MILLISECOND)
+        rule, loads = draw.below(_RULES), draw.chance(*_LOAD_CHANCE)

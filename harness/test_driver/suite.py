@@ -12,8 +12,7 @@ from quorumquake.harness.test_driver.dialogue import ContractTest, Dialogue
 from quorumquake.harness.test_driver.link import DriverLink
 from quorumquake.harness.test_driver.messages import ContractError, Message, RequestFailedError, notation
 from quorumquake.harness.test_driver.raw_calls import RAW_CALLS
-from quorumquake.harness.test_driver.required import END_OF_INPUT, REQUIRED
-from quorumquake.harness.test_driver.without_cluster import WITHOUT_CLUSTER
+from quorumquake.harness.test_driver.required import END_OF_INPUT, REQUIRED, WITHOUT_CLUSTER
 from quorumquake.reports.test_driver.result import ContractResult, FailedTest
 
 TRANSACTIONS: Final = (*REQUIRED, *CAPABILITIES, END_OF_INPUT)

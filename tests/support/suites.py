@@ -1,7 +1,7 @@
 """The outputs of a suite that has ended with the given outcomes."""
 
 from quorumquake.reports.campaigns.suite import SuiteResult, suite_document
-from quorumquake.reports.document import github
+from quorumquake.reports.document import publish
 from quorumquake.reports.document.junit import junit_of
 from quorumquake.reports.document.markdown import markdown_of
 from quorumquake.reports.document.screen import screen_text
@@ -30,4 +30,4 @@ def runs_junit(outcomes):
 
 
 def annotate_github(outcomes):
-    github.annotate_github(document_of(outcomes))
+    publish.annotate_github(document_of(outcomes))

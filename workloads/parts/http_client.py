@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ FIRST_QUESTION_S: Final = 0.1  # after an accepted transfer; each further pause 
 OPERATION_S: Final = 9.5  # the harness ends an operation after 10 s, and then its requests are not recorded
 
 
+@dataclass(eq=False)
 class HttpClient:
     """Carries out the operations of one process by HTTP requests.
 
@@ -39,21 +41,15 @@ class HttpClient:
         secrets: the credentials in the mapping, which no message may quote from an answer.
     """
 
-    def __init__(
-        self,
-        connection: Connection,
-        service: PaymentService,
-        pending: dict[str, Any],
-        trace_seed: str = "",
-        secrets: tuple[str, ...] = (),
-    ) -> None:
-        self._connection = connection
-        self._service = service
-        self._pending = pending
+    connection: Connection
+    service: PaymentService
+    pending: dict[str, Any]
+    trace_seed: str = ""
+    secrets: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
         self._notes: dict[str, Any] = {}
         self._began = 0
-        self._trace_seed = trace_seed
-        self._secrets = secrets
         self._trace = ""
         self._sent = 0  # requests of this client
 
@@ -65,7 +61,7 @@ class HttpClient:
 
     async def close(self) -> None:
         """Close the connection."""
-        await self._connection.close()
+        await self.connection.close()
 
     async def ask_until_done(self, step: str, request: Request) -> Response:
         """Send a request of the set-up until the service carries it out.
@@ -84,7 +80,7 @@ class HttpClient:
                 problem = f"got no answer ({error.word})"
                 is_repeated |= not error.definite
             else:
-                outcome = self._service.transfer.outcome(answer.status)
+                outcome = self.service.transfer.outcome(answer.status)
                 if 200 <= answer.status < 300 or outcome == "done":
                     return answer
                 problem = f"was answered with {answer.status} {answer.start()}"
@@ -104,8 +100,8 @@ class HttpClient:
         Raises:
             UsageError: the service does not tell its outcome in the way that the mapping says.
         """
-        status = self._service.status
-        if status is None or self._service.transfer.outcome(answer.status) == "done":
+        status = self.service.status
+        if status is None or self.service.transfer.outcome(answer.status) == "done":
             return
         problem: Any = None
         for _ in range(SETUP_WAITS):
@@ -120,10 +116,10 @@ class HttpClient:
 
         The key is the idempotency key. With ``forged`` in the value, the request has those forged credentials.
         """
-        transfer = self._service.transfer
-        headers = self._service.forged[value["forged"]] if "forged" in value else self._service.headers
+        transfer = self.service.transfer
+        headers = self.service.forged[value["forged"]] if "forged" in value else self.service.headers
         request = transfer.fill(value, headers)
-        left = self._service.attempts if transfer.uses("key") else 1
+        left = self.service.attempts if transfer.uses("key") else 1
         may_have_happened = False
         tries = 0
         while True:
@@ -137,7 +133,7 @@ class HttpClient:
             else:
                 word = f"status-{answer.status}"
                 outcome = transfer.outcome(answer.status)
-                if outcome == "ok" and self._service.status:
+                if outcome == "ok" and self.service.status:
                     return await self._follow(value, answer)
                 if outcome in ("ok", "done"):
                     return OK, value, None
@@ -156,13 +152,13 @@ class HttpClient:
 
         ``answer`` is the response that accepted it. Return the type, the value and the error of the completion.
         """
-        status = self._service.status
+        status = self.service.status
         assert status
         try:
             accepted = {**value, "id": status.find_id(answer)}
         except ValueError as error:
-            return INFO, value, [PENDING, f"the answer to {self._service.transfer.line} {error}"]
-        self._pending[value["key"]] = accepted
+            return INFO, value, [PENDING, f"the answer to {self.service.transfer.line} {error}"]
+        self.pending[value["key"]] = accepted
         pause = FIRST_QUESTION_S
         while True:
             await self._pause(pause)
@@ -188,9 +184,9 @@ class HttpClient:
 
         The outcome is ``ok`` if the transfer is done, ``fail`` if it was declined, and otherwise ``info``.
         """
-        status = self._service.status
+        status = self.service.status
         assert status
-        request = status.fill(value, self._service.headers)
+        request = status.fill(value, self.service.headers)
         line = request.line
         try:
             answer = await self._send(request)
@@ -205,28 +201,28 @@ class HttpClient:
         self._notes["state"] = state
         if state not in (*status.done, *status.declined):
             return INFO, value, [PENDING, f"{line} returns the state {state!r}, neither in done nor in declined"]
-        self._pending.pop(value["key"], None)
+        self.pending.pop(value["key"], None)
         return (OK, value, None) if state in status.done else (FAIL, value, [DECLINED, str(state)])
 
     async def _read(self, _: None) -> Result:
         try:
-            answer = await self._send(self._service.read.fill({}, self._service.headers))
+            answer = await self._send(self.service.read.fill({}, self.service.headers))
         except NoAnswer as error:
             return FAIL, None, error.word
         if not 200 <= answer.status < 300:
             return FAIL, None, f"status-{answer.status}"
         try:
-            balances = self._service.read.find(answer)
+            balances = self.service.read.find(answer)
         except ValueError:
             return FAIL, None, "no-balances"
-        return OK, {account: balances.get(account) for account in self._service.accounts}, None
+        return OK, {account: balances.get(account) for account in self.service.accounts}, None
 
     async def _limit(self, value: dict[str, int]) -> Result:
-        limit = self._service.limit
+        limit = self.service.limit
         assert limit
         assert limit.change
         try:
-            answer = await self._send(limit.change.fill(value, self._service.headers))
+            answer = await self._send(limit.change.fill(value, self.service.headers))
         except NoAnswer as error:
             return FAIL if error.definite else INFO, value, error.word
         if 200 <= answer.status < 300:
@@ -235,23 +231,23 @@ class HttpClient:
 
     def _begin(self, index: int | None = None) -> None:
         """Reset the trace id, the request log and the start time for the operation ``index``; None is a set-up step."""
-        self._trace = trace_id(self._trace_seed, f"setup {self._sent}" if index is None else index)
+        self._trace = trace_id(self.trace_seed, f"setup {self._sent}" if index is None else index)
         self._notes = {"requests": []}
-        self._began = self._connection.clock.now()
+        self._began = self.connection.clock.now()
 
     def _left_s(self) -> float:
         """Return how long the operation may still take."""
-        return OPERATION_S - (self._connection.clock.now() - self._began) / SECOND
+        return OPERATION_S - (self.connection.clock.now() - self._began) / SECOND
 
     async def _send(self, request: Request) -> Response:
         """Send a request, and note when that was and how it was answered."""
         self._sent += 1
-        if self._trace_seed:
+        if self.trace_seed:
             request = replace(request, headers={**request.headers, TRACEPARENT: traceparent(self._trace, self._sent)})
-        sent = self._connection.clock.now()
+        sent = self.connection.clock.now()
         try:
-            async with asyncio.timeout(min(self._service.timeout_s, self._left_s())):
-                answer = await self._connection.send(request)
+            async with asyncio.timeout(min(self.service.timeout_s, self._left_s())):
+                answer = await self.connection.send(request)
         except TimeoutError:
             self._note(request, sent, 0)
             raise NoAnswer("timeout") from None
@@ -260,12 +256,12 @@ class HttpClient:
                 self._note(request, sent, 0)
             raise
         self._note(request, sent, answer.status)
-        return replace(answer, secrets=(*answer.secrets, *self._secrets))
+        return replace(answer, secrets=(*answer.secrets, *self.secrets))
 
     async def _pause(self, seconds: float) -> None:
-        clock = self._connection.clock
+        clock = self.connection.clock
         await clock.sleep_until(clock.now() + round(seconds * SECOND))
 
     def _note(self, request: Request, sent: int, status: int) -> None:
-        answered = self._connection.clock.now() - self._began
+        answered = self.connection.clock.now() - self._began
         self._notes["requests"].append([sent - self._began, answered, status, request.line])

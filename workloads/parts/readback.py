@@ -7,6 +7,7 @@ which would hide the very defects that the run looks for.
 import math
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.core.generators import later
@@ -28,6 +29,7 @@ class _Due(NamedTuple):
     not_before: int = 0
 
 
+@dataclass(eq=False)
 class ReadbackGenerator:
     """Reads back a share of the commits; if there are anomalies, all of them, beginning with those in anomalies.
 
@@ -46,19 +48,13 @@ class ReadbackGenerator:
 
     clients: float = math.inf
 
-    def __init__(
-        self,
-        history: History,
-        committed: Sequence[int],
-        describe: Callable[[Op], Any],
-        share: float,
-        anomalies: Sequence[Anomaly],
-    ) -> None:
-        self._history = history
-        self._committed = committed
-        self._describe = describe
-        self._share = share
-        self._anomalies = anomalies
+    history: History
+    committed: Sequence[int]
+    describe: Callable[[Op], Any]
+    share: float
+    anomalies: Sequence[Anomaly]
+
+    def __post_init__(self) -> None:
         self._left: deque[_Due] | None = None
         self._open: dict[int | str, _Due] = {}  # by process
         self._named: set[int] = set()  # the commits in anomalies
@@ -78,7 +74,7 @@ class ReadbackGenerator:
             if self._left[0].not_before > ctx.time:
                 return later(ctx, self._left[0].not_before)
             due = self._left.popleft()
-            value = self._describe(self._history.op(due.position))
+            value = self.describe(self.history.op(due.position))
             if value is not None:
                 process = ctx.processes[thread]
                 self._open[process] = due
@@ -103,11 +99,11 @@ class ReadbackGenerator:
             self._left.append(_Due(due.position, due.attempt + 1, op.time + RETRY_NS))
 
     def _choose(self, ctx: Context) -> list[int]:
-        if not self._anomalies:
+        if not self.anomalies:
             stream = ctx.streams("bank", "readback")
-            share = round(self._share * _MILLION)
-            return [position for position in self._committed if stream.below(_MILLION) < share]
-        known = set(self._committed)
-        named = [int(self._history.pair[index]) for anomaly in self._anomalies for index in anomaly.ops]
+            share = round(self.share * _MILLION)
+            return [position for position in self.committed if stream.below(_MILLION) < share]
+        known = set(self.committed)
+        named = [int(self.history.pair[index]) for anomaly in self.anomalies for index in anomaly.ops]
         self._named = set(named)
-        return list(dict.fromkeys([*(position for position in named if position in known), *self._committed]))
+        return list(dict.fromkeys([*(position for position in named if position in known), *self.committed]))

@@ -5,6 +5,7 @@ import math
 import zipfile
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import KW_ONLY, InitVar, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -41,6 +42,7 @@ _LINES: Final = 5  # of an explanation between the rounds; the report has the re
 _FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round
 
 
+@dataclass(eq=False)
 class Rounds(Source[RoundResult]):
     """Draws the next rounds of a search, and adds each ended round to its tally.
 
@@ -55,26 +57,18 @@ class Rounds(Source[RoundResult]):
         jobs: how many rounds run at a time.
     """
 
-    def __init__(
-        self,
-        folder: Path,
-        tally: RoundsTally,
-        length_s: float | None,
-        accepted: tuple[KnownAnomaly, ...],
-        corpus: Corpus | None = None,
-        *,
-        version: str = "",
-        limit: TimeLimit | None = None,
-        jobs: int = 1,
-    ) -> None:
-        self._folder = folder
-        self._tally = tally
-        self._length_s = length_s
-        self._accepted = accepted
-        self._corpus = corpus
-        self._version = version
+    folder: Path
+    tally: RoundsTally
+    length_s: float | None
+    accepted: tuple[KnownAnomaly, ...]
+    corpus: Corpus | None = None
+    _: KW_ONLY
+    version: str = ""
+    limit: InitVar[TimeLimit | None] = None
+    jobs: int = 1
+
+    def __post_init__(self, limit: TimeLimit | None) -> None:
         self._limit = limit or TimeLimit()
-        self._jobs = jobs
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
@@ -83,23 +77,23 @@ class Rounds(Source[RoundResult]):
 
     def draw(self, worker: Worker) -> Callable[[], RoundResult] | None:
         """Draw and announce the next round, if one fits into the time."""
-        tally = self._tally
-        corpus = self._corpus.rounds if self._corpus else ()
+        tally = self.tally
+        corpus = self.corpus.rounds if self.corpus else ()
         left_s = self._limit.left_s
         running = list(self._running.values())
         limit_s = left_s if self._drawn else math.inf
-        recipe = draw_next(tally, running, corpus, self._version, left_s=limit_s, length_s=self._length_s)
+        recipe = draw_next(tally, running, corpus, self.version, left_s=limit_s, length_s=self.length_s)
         if recipe is None:
             return None
         recipe = without_triggers(recipe, tally)
         sort = sort_of(recipe)
-        waiting = sum(not tally.sorts_drawn.get(other.name) for other in untried_sorts(tally, self._version))
-        length_s = self._length_s or length_within(sort, tally.rounds, left_s, waiting // self._jobs)
-        scratch = None if worker.address else str(self._folder)
+        waiting = sum(not tally.sorts_drawn.get(other.name) for other in untried_sorts(tally, self.version))
+        length_s = self.length_s or length_within(sort, tally.rounds, left_s, waiting // self.jobs)
+        scratch = None if worker.address else str(self.folder)
         given, groups = tally.given_to_all, anomaly_groups(tally.rounds)
-        order = RoundOrder(tally.drawn, recipe, length_s, given, self._accepted, scratch, groups, self._version)
+        order = RoundOrder(tally.drawn, recipe, length_s, given, self.accepted, scratch, groups, self.version)
         order = replace(order, length_s=sort.length_s(order), left_s=left_s, lockstep=tally.lockstep)
-        order = replace(order, shrink_s=saved_for_shrinking_s(tally.rounds) / self._jobs)
+        order = replace(order, shrink_s=saved_for_shrinking_s(tally.rounds) / self.jobs)
         order = replace(order, changed_code=tally.changed_code, cut_off_s=self._limit.until_cut_off_s)
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._running[self._drawn].is_first_on_machine = worker.address not in self._prepared
@@ -154,34 +148,34 @@ class Rounds(Source[RoundResult]):
 
     def save(self) -> None:
         """Write the tally, and this search's part of the corpus."""
-        write_tally(self._folder, self._tally)
-        if self._corpus:
-            self._corpus.save(self._folder, self._tally.rounds)
+        write_tally(self.folder, self.tally)
+        if self.corpus:
+            self.corpus.save(self.folder, self.tally.rounds)
 
     def _record(self, result: RoundResult) -> None:
         """Add a round to the tally, keep its run folder if a finding needs it, and print its verdict."""
         ended = result.ended
-        earlier = list(self._tally.rounds)
+        earlier = list(self.tally.rounds)
         ended.states = Guide(earlier).uncommon(ended.states)
-        self._tally.rounds.append(ended)  # first, so that a full disk cannot hide an anomaly
+        self.tally.rounds.append(ended)  # first, so that a full disk cannot hide an anomaly
         if result.archive and deserves_folder(ended, earlier):
             with zipfile.ZipFile(io.BytesIO(result.archive)) as archive:
-                archive.extractall(self._folder / result.folder_name)
+                archive.extractall(self.folder / result.folder_name)
             ended.folder = result.folder_name
-            kept = RunFolder(self._folder / ended.folder)
+            kept = RunFolder(self.folder / ended.folder)
             if kept.data.exists() and (reason := why_no_data(ended.findings, anomaly_groups(earlier))):
                 keep_no_data(kept, reason)  # another machine has found the same meanwhile
         self._announce_end(ended)
         self._add_failpoints()
 
     def _add_failpoints(self) -> None:
-        has_failpoints = any(round_.has_failpoints for round_ in self._tally.rounds)
-        if has_failpoints and "nemesis" not in self._tally.given and FAILPOINTS not in self._tally.nemeses:
-            self._tally.nemeses += (FAILPOINTS,)
+        has_failpoints = any(round_.has_failpoints for round_ in self.tally.rounds)
+        if has_failpoints and "nemesis" not in self.tally.given and FAILPOINTS not in self.tally.nemeses:
+            self.tally.nemeses += (FAILPOINTS,)
             say(f"this build of TiKV has failpoints, so the search also draws {FAILPOINTS}")
 
     def _announce_end(self, ended: Round) -> None:
-        states = count(len(new_states(self._tally.rounds)[-1]), "new state")
+        states = count(len(new_states(self.tally.rounds)[-1]), "new state")
         faults = count(sum(ended.faults.values()), "verified fault")
         say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {states}")
         if ended.crowding:
@@ -194,7 +188,7 @@ class Rounds(Source[RoundResult]):
             if entry.covers:
                 say(f"  accepted: {entry.name}")
         if ended.folder:
-            say(f"  kept in {self._folder / ended.folder}")
+            say(f"  kept in {self.folder / ended.folder}")
 
 
 def _in_short(text: str) -> str:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -26,6 +27,7 @@ from quorumquake.reports.words.verdicts import first_finding
 _SHRUNK: Final = 3  # findings at most, because shrinking one may take minutes
 
 
+@dataclass(eq=False)
 class SimulatedRuns(Source[RunOutcome]):
     """Draws the next runs of a search, and adds their outcomes to its tally.
 
@@ -39,68 +41,62 @@ class SimulatedRuns(Source[RunOutcome]):
 
     in_order = True
 
-    def __init__(
-        self,
-        search: RunSearch,
-        tally: SimulatedTally,
-        folder: Path | None,
-        reporter: Worker,
-        on_progress: Callable[[], None],
-    ) -> None:
-        self._search = search
-        self._tally = tally
-        self._folder = folder
-        self._reporter = reporter
-        self._on_progress = on_progress
-        self._next = tally.drawn
+    search: RunSearch
+    tally: SimulatedTally
+    folder: Path | None
+    reporter: Worker
+    on_progress: Callable[[], None]
+
+    def __post_init__(self) -> None:
+        self._next = self.tally.drawn
 
     def draw(self, worker: Worker) -> SimulatedTrial | None:
         """Return the next run, unless the runs of the generation before it must end first."""
         del worker
-        if self._next // GENERATION > self._tally.drawn // GENERATION:
+        if self._next // GENERATION > self.tally.drawn // GENERATION:
             return None
         self._next += 1
-        return SimulatedTrial(self._search.spec(self._next - 1))
+        return SimulatedTrial(self.search.spec(self._next - 1))
 
     def record(self, place: int, outcome: RunOutcome, worker: Worker) -> Counted:
         """Add the next run to the tally."""
         del place, worker
-        tally = self._tally
-        self._search.merge(tally.drawn, outcome.states or {})
+        tally = self.tally
+        self.search.merge(tally.drawn, outcome.states or {})
         tally.summary.add(outcome)
         if outcome.findings:
             self._add_finding(tally.drawn, outcome)
         tally.drawn += 1
-        self._on_progress()
+        self.on_progress()
         return Counted.FOUND if outcome.findings and outcome.code != ExitCode.UNKNOWN else Counted.ENDED
 
     def save(self) -> None:
         """Write the tally, if the search has a folder."""
-        if self._folder:
+        if self.folder:
             try:
-                write_tally(self._folder, self._tally)
+                write_tally(self.folder, self.tally)
             except EnvironmentFailure as error:  # the seed repeats the search, so its result matters more
                 say(f"{error}; the search goes on, but --resume will repeat its later runs")
-                self._folder = None
+                self.folder = None
 
     def _add_finding(self, number: int, outcome: RunOutcome) -> None:
         name = outcome.findings[0].name
         operations = int(outcome.measures.get("operations", 0))
-        smallest = self._tally.smallest.setdefault(name, SmallestRun(number, operations))
+        smallest = self.tally.smallest.setdefault(name, SmallestRun(number, operations))
         if operations < smallest.operations:
             smallest.number, smallest.operations = number, operations
-        findings = self._tally.summary.findings
+        findings = self.tally.summary.findings
         if earlier := next((finding for finding in findings if finding.name == name), None):
             earlier.runs += 1
             return
-        spec = self._search.spec(number)
+        spec = self.search.spec(number)
         findings.append(SearchFinding(name, number + 1, outcome.code, outcome.summary, spec.command_line()))
         self._keep(findings[-1], self._report(spec).folder)
 
     def _report(self, spec: RunSpec) -> RunOutcome:
         """Repeat a run with a folder and a report. The finding stands even if that fails."""
         try:
-            return self._reporter.result(self._reporter.submit(RunTrial(spec)))
+            return self.reporter.result(self.reporter.submit(RunTrial(spec)))
         except KeyboardInterrupt:
             return INTERRUPTED_OUTCOME
         except EnvironmentFailure as error:
@@ -109,14 +105,14 @@ class SimulatedRuns(Source[RunOutcome]):
     def _keep(self, finding: SearchFinding, run_folder: str) -> None:
         """Record ``run_folder`` in the tally as the folder of the finding."""
         if run_folder:
-            base = self._folder or Path(self._tally.summary.folder)
-            self._tally.smallest[finding.name].folder = os.path.relpath(run_folder, base)
-            self._tally.locate(base)
+            base = self.folder or Path(self.tally.summary.folder)
+            self.tally.smallest[finding.name].folder = os.path.relpath(run_folder, base)
+            self.tally.locate(base)
 
     def shrink(self, workers: Sequence[Worker]) -> bool:
         """Shrink the runs of the first few anomalies, and update their findings. Return whether a signal came."""
-        smallest = self._tally.smallest
-        first = [finding for finding in self._tally.summary.findings if finding.code == ExitCode.ANOMALY][:_SHRUNK]
+        smallest = self.tally.smallest
+        first = [finding for finding in self.tally.summary.findings if finding.code == ExitCode.ANOMALY][:_SHRUNK]
         findings = [finding for finding in first if finding.name in smallest and not smallest[finding.name].is_shrunk]
         if not findings:
             return False
@@ -133,7 +129,7 @@ class SimulatedRuns(Source[RunOutcome]):
 
         names = [finding.name for finding in findings]
         say(f"looking for the shortest run with {listed(names)}, without a time limit; Ctrl-C keeps the runs")
-        tasks = [partial(_shortest, self._search.spec(smallest[name].number), name) for name in names]
+        tasks = [partial(_shortest, self.search.spec(smallest[name].number), name) for name in names]
         return carry_out(Listed(tasks, on_end), workers)
 
 

@@ -8,9 +8,13 @@ weight after each run. The weights only order the search; no result shows them.
 import itertools
 import math
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from statistics import fmean
 from typing import Final
+
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.faults import InjectedFault
 
 Kinds = frozenset[str]
 
@@ -19,6 +23,12 @@ _FAILS: Final = 0.7  # the assumed chance that a run with all kinds of the cause
 _PER_MISSING_KIND: Final = 0.15  # multiplies that chance; it is not 0, because another fault may have the same effect
 _COVERED: Final = 0.4  # the share of the weight that a run should test; below half, because a miss says little
 _MOST_MISSES: Final = 4  # a cause is given up after this many runs in a row that had it and did not fail
+# How suspect a fault is, by its relation to the finding.
+TOUCHED: Final = 12.0
+NEARBY: Final = 4.0
+EARLIER: Final = 1.0
+LATER: Final = 0.2  # it did not cause this finding, but may provoke the same bug
+_NEARBY_NS: Final = 5 * SECOND  # before the finding
 
 
 class PossibleCauses:
@@ -81,3 +91,21 @@ class PossibleCauses:
                 prior = math.factorial(len(cause)) * math.prod(suspicion[kind] / total for kind in sorted(cause))
                 weights[cause] = prior * likelihood
         return weights
+
+
+def suspicion_of(anomaly: Anomaly, faults: Sequence[InjectedFault], touching: Sequence[str]) -> dict[str, float]:
+    """Return how suspect each kind of fault is. ``touching`` has the kinds that hit the anomaly, the closest first."""
+    suspicion: dict[str, float] = {}
+    for fault in faults:
+        suspicion[fault.kind] = max(_closeness_in_time(fault, anomaly), suspicion.get(fault.kind, 0))
+    for rank, kind in enumerate(dict.fromkeys(kind for kind in touching if kind in suspicion)):
+        suspicion[kind] = max(TOUCHED - rank, NEARBY)
+    return suspicion
+
+
+def _closeness_in_time(fault: InjectedFault, anomaly: Anomaly) -> float:
+    if anomaly.start_ns is None or anomaly.end_ns is None:
+        return EARLIER
+    if fault.start_ns > anomaly.end_ns:
+        return LATER
+    return NEARBY if fault.error is None and fault.end_ns >= anomaly.start_ns - _NEARBY_NS else EARLIER

@@ -29,8 +29,8 @@ from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_text, write_scenario
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.shrink.real.causes import suspicion_of
 from quorumquake.harness.shrink.real.search import OVERHEAD_S, Repeat, Variant, VariantSearch
-from quorumquake.harness.shrink.real.suspicion import suspicion_of
 from quorumquake.harness.shrink.real.variants import VariantScenarios, keeps_times, options_in_docker, simpler_values
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.system import machine_clock

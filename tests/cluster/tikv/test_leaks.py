@@ -13,8 +13,8 @@ import pytest
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.process_usage import usage_of
 from quorumquake.cluster.tikv import leaks as holdings
+from quorumquake.cluster.tikv.leaks import leak_timers_of
 from quorumquake.cluster.tikv.pd.api import PdRegion, Preloaded, StoreInfo
-from quorumquake.cluster.tikv.settings.leaks import leak_timers_of
 from quorumquake.harness.records.leaks import HOLDINGS
 
 IDLE = (Path(__file__).parent / "status/metrics/idle.txt").read_text()

@@ -13,7 +13,7 @@ from quorumquake.cluster.tikv.setup.store import RunNeeds, StoreSetup
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.records.fuzz.steps import KINDS
-from quorumquake.harness.table.engine import engine_settings
+from quorumquake.harness.table.feature import engine_settings
 from quorumquake.nemesis.failpoint_faults import FailpointDelay, FailpointPanic
 from quorumquake.nemesis.setting_faults import VALUES
 from tests.cluster.tikv import looked_up_names

@@ -15,7 +15,6 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import OK, Op
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.evidence import early_check
 from quorumquake.harness.evidence.feature import MOST_KEYS, MvccEvidence
 from quorumquake.harness.evidence.keys import AnomalyCase, KeyFinder
 from quorumquake.harness.feature import Feature
@@ -106,8 +105,8 @@ def evidence(monkeypatch):
 
     monkeypatch.setattr(mvcc, "read_records", fail)
     monkeypatch.setattr(build, "is_built", lambda: True)
-    monkeypatch.setattr(early_check, "LEAST_PAUSE_S", 0)
-    monkeypatch.setattr(early_check, "PAUSE_FACTOR", 0)
+    monkeypatch.setattr("quorumquake.harness.evidence.feature.LEAST_PAUSE_S", 0)
+    monkeypatch.setattr("quorumquake.harness.evidence.feature.PAUSE_FACTOR", 0)
     return make
 
 

@@ -7,8 +7,8 @@ import pytest
 
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.shrink.real.causes import EARLIER, NEARBY, TOUCHED, suspicion_of
 from quorumquake.harness.shrink.real.search import OVERHEAD_S, Repeat, Variant, VariantSearch
-from quorumquake.harness.shrink.real.suspicion import EARLIER, NEARBY, TOUCHED, suspicion_of
 
 KINDS = [f"kind{number}" for number in range(24)]
 LENGTH_S = 150

@@ -13,8 +13,8 @@ import pytest
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.test_driver import link
+from quorumquake.harness.test_driver.required import WITHOUT_CLUSTER
 from quorumquake.harness.test_driver.suite import OPTIONAL_WORDS, RAW_CALLS, TESTS, TRANSACTIONS, ContractSuite
-from quorumquake.harness.test_driver.without_cluster import WITHOUT_CLUSTER
 from quorumquake.reports.document.screen import screen_text
 from quorumquake.reports.test_driver.views import contract_document
 from tests.support import memory_driver

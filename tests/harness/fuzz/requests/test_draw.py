@@ -3,7 +3,7 @@
 import pytest
 
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.fuzz.requests.calls import left_out as left_out_on
+from quorumquake.harness.fuzz.calls import requests_left_out
 from quorumquake.harness.fuzz.requests.draw import draw_batch, draw_events, draw_program
 from quorumquake.harness.fuzz.requests.play import settings_of
 from quorumquake.harness.records.fuzz.request_steps import BASIC, EVENTS, KINDS, SETTINGS
@@ -59,7 +59,7 @@ def test_a_kind_that_is_left_out_is_never_drawn():
     ],
 )
 def test_a_release_that_scans_no_lock_in_memory_gets_no_flashback_beside_one(versions, setting, is_drawn):
-    left_out = left_out_on(versions, (), replicas=1, has_ttl=False)
+    left_out = requests_left_out(versions, (), replicas=1, has_ttl=False)
     programs = (draw_program(Streams(seed)("program"), left_out, [setting], []).program for seed in range(40))
     assert any("flashback" in program.kinds for program in programs) == is_drawn
 

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from quorumquake.checkers.fuzz.requests.judge import broken_promise
 from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.cluster.request_model.store import ModelStore
+from quorumquake.harness.fuzz.calls import lacking_fields, requests_left_out
 from quorumquake.harness.fuzz.program_file import read_program
-from quorumquake.harness.fuzz.requests.calls import lacking_fields, left_out
 from quorumquake.harness.fuzz.requests.play import answered_by, play
 from quorumquake.harness.records.fuzz.steps import Program, Step
 from tests.support.request_bugs import FeedSkipsOverlappedRollback, OptimisticPrimaryIsNotProtected
@@ -139,7 +139,7 @@ def test_a_missing_rollback_is_known_only_for_an_optimistic_primary_of_an_old_re
     label = recognise_program(program, outcomes, broken := broken_promise(outcomes), [version])
     assert broken
     assert (label and label.relation) == relation
-    assert ("wait" in left_out([version], (), replicas=1, has_ttl=False)) == (version == "7.5.1")
+    assert ("wait" in requests_left_out([version], (), replicas=1, has_ttl=False)) == (version == "7.5.1")
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_a_field_is_ignored_only_if_one_build_may_lack_it(versions, is_ignored):
 
 @pytest.mark.parametrize(("other", "has_feed"), [("8.5.3", False), ("8.1.2", True)])
 def test_no_build_gets_the_feed_if_one_has_a_known_panic_there(other, has_feed):
-    assert ("subscribe" not in left_out(["8.5.4", other], (), replicas=1, has_ttl=False)) == has_feed
+    assert ("subscribe" not in requests_left_out(["8.5.4", other], (), replicas=1, has_ttl=False)) == has_feed
 
 
 def test_a_program_that_powershell_has_saved_is_the_same(tmp_path):

@@ -13,12 +13,12 @@ from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.fuzz.calls import lacking_fields
 from quorumquake.harness.fuzz.finding_folders import write_finding
 from quorumquake.harness.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.fuzz.program_file import read_program
 from quorumquake.harness.fuzz.request_search import RequestSearch
 from quorumquake.harness.fuzz.requests import ahead
-from quorumquake.harness.fuzz.requests.calls import lacking_fields
 from quorumquake.harness.fuzz.shrink import shrink
 from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.fuzz.triage import REPETITIONS
