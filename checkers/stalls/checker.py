@@ -169,7 +169,7 @@ def _why_implausible(sweep: Sweep, last_end: int) -> str:
 
 
 class Availability:
-    """Joins the attempts of consecutive sweeps into spans in which a region served or failed. They decide no verdict."""
+    """Joins the attempts of consecutive sweeps into spans when a region served or failed. They decide no verdict."""
 
     def __init__(self) -> None:
         self._spans: dict[int, list[tuple[bool, Span]]] = {}  # by region; 0 is PD

@@ -46,7 +46,7 @@ class ReadbackGenerator:
         clients: how many threads take part, at most.
     """
 
-    clients: float = math.inf
+    clients = math.inf
 
     history: History
     committed: Sequence[int]
