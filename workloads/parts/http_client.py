@@ -25,7 +25,7 @@ FIRST_QUESTION_S: Final = 0.1  # after an accepted transfer; each further pause 
 OPERATION_S: Final = 9.5  # the harness ends an operation after 10 s, and then its requests are not recorded
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)  # a repr would show the secrets
 class HttpClient:
     """Carries out the operations of one process by HTTP requests.
 
