@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-import tarfile
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -80,11 +80,10 @@ def test_a_failed_check_is_an_anomaly_and_no_later_command_runs_it(run, tmp_path
         assert (refused.returncode, "give --load and --verify yourself" in refused.stderr) == (2, True), refused.stderr
     assert (tmp_path / "checks").read_text() == "\n" * 3
 
-    reported = quorumquake("bug-report", folder.path, cwd=tmp_path)
-    [archive] = tmp_path.rglob("*.tar.*")
-    with tarfile.open(archive) as files:
-        assert not [each.name for each in files if each.isfile() and b"row 7" in files.extractfile(each).read()]
-    assert "row 7" not in reported.stdout
+    assert quorumquake("bug-report", folder.path, "--with-cluster-details", cwd=tmp_path).returncode == 0
+    with zipfile.ZipFile(folder.path / "bug-report.zip") as files:
+        assert [name for name in files.namelist() if b"row 7" in files.read(name)] == []
+    assert "row 7" not in (folder.path / "bug-report.md").read_text()
 
     again = ["--load", "sleep 600", "--verify", CHECK]
     assert quorumquake("replay", folder.path, *again, cwd=tmp_path, prepare=quickly).returncode == 0
