@@ -58,6 +58,7 @@ nav:
       - docker.md
       - deep-runs.md
       - tidb.md
+      - schema-changes.md
       - topology.md
       - zones.md
       - guarantees.md

@@ -90,10 +90,10 @@ def _cycles() -> dict[str, Description]:
 
 
 _OF_TRANSACTIONS: Final = frozendict({
-    "lost-update": Description(_TXNS, "Lost update",
+    "lost-update": Description(f"{_TXNS}, schema", "Lost update",
         "Several transactions replaced the same version of a record, so all of their updates but one are lost.",
         SNAPSHOT_ISOLATION),
-    "G1a": Description(f"{_TXNS}, snapshots, scans", "Aborted read (G1a)",
+    "G1a": Description(f"{_TXNS}, snapshots, scans, schema", "Aborted read (G1a)",
         "A transaction read a value that an aborted transaction had written.", READ_COMMITTED),
     "G1b": Description(_INFERRED, "Intermediate read (G1b)",
         "A transaction read a value that its writer replaced before it committed.", READ_COMMITTED),
@@ -140,7 +140,7 @@ _OF_TRANSACTIONS: Final = frozendict({
         STRONG_SNAPSHOT_ISOLATION),
 })  # fmt: skip
 _OF_ACCOUNTS: Final = frozendict({
-    "wrong-total": Description("balance, totals, backups, escrow, money, old-snapshots", "Wrong total",
+    "wrong-total": Description("balance, totals, backups, escrow, money, old-snapshots, schema", "Wrong total",
         "The balances in one read do not add up to the total: money appeared or vanished.", SNAPSHOT_ISOLATION),
     "negative-balance": Description("balance, totals, money", "Negative balance",
         "An account was overdrawn, although every transfer checks the balance."),
@@ -474,6 +474,25 @@ _OF_STALLS: Final = frozendict({
         "A replica served a read at a new timestamp after it was removed, or after its region was merged away."),
 })  # fmt: skip
 
+_OF_SCHEMA: Final = frozendict({
+    "rows-differ": Description("schema", "Rows differ",
+        "A read of a table missed rows that acknowledged writes had left, or returned others."),
+    "ways-differ": Description("schema", "Ways to a row differ",
+        "At one snapshot, an index, a lookup or an added column gave another answer than a scan of the table."),
+    "wrong-count": Description("schema", "Wrong count of rows",
+        "A write affected more or fewer rows than its transaction had read for it."),
+    "false-duplicate": Description("schema", "False duplicate",
+        "A write or a schema change failed with a duplicate key, although no other row had that key."),
+    "repeated-id": Description("schema", "Repeated ID",
+        "TiDB generated an ID that it had already given to a committed row."),
+    "broken-constraint": Description("schema", "Broken constraint",
+        "A write passed, or a table has rows, that a unique index, NOT NULL or CHECK forbids."),
+    "wrong-schema": Description("schema", "Wrong schema",
+        "A table's definition is not what the successful statements made it, or a failed one left a trace."),
+    "stalled-job": Description("schema", "Stalled job",
+        "The job of a schema change did not end, long after the last fault and the last load.", timed=True),
+})  # fmt: skip
+
 GROUPS: Final[Mapping[str, Mapping[str, Description]]] = frozendict({
     "Transactions": _OF_TRANSACTIONS,
     "Accounts": _OF_ACCOUNTS,
@@ -481,6 +500,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = frozendict({
     "Sets, counters, queues, timestamps and locks": _OF_COLLECTIONS,
     "Payments": _OF_PAYMENTS,
     "Stored data": _OF_DATA,
+    "Schema changes": _OF_SCHEMA,
     "The change feed": _OF_FEED,
     "TiKV's backups": _OF_BACKUPS,
     "Stalls and replicas": _OF_STALLS,

@@ -80,6 +80,7 @@ class NemesisClient:
     Attributes:
         verified: how many instant faults of each kind were verified.
         waits: the waits of steps.
+        main_executor: that of the scheduled faults, once ``executor`` has made it.
     """
 
     def __init__(
@@ -116,6 +117,7 @@ class NemesisClient:
         self._entries: dict[int, int] = {}  # the journal entries of the active faults
         self._to_undo_again: dict[int, ActiveFault] = {}  # undone, but that was not verified; by journal entry, or id
         self._others = others or {}
+        self.main_executor: Executor | None = None
         self._turn = OutageTurn.of(schedule, cluster)
         self.waits = Waits(watch, cluster.faults, real=self._real)
         self._steps: dict[str, Sequence[str]] = {}  # the latest targets of each named step
@@ -151,7 +153,9 @@ class NemesisClient:
             else Drawn(schedule, real=self._real, awaits_clients=awaits_clients, skips_held=skips_held)
         )
         splits = LateSplits(schedule, self._topology)
-        return Executor(schedule, policy, one_at_a_time=self._hosts is not None, turn=self._turn, late_splits=splits)
+        is_on_hosts = self._hosts is not None
+        self.main_executor = Executor(schedule, policy, one_at_a_time=is_on_hosts, turn=self._turn, late_splits=splits)
+        return self.main_executor
 
     def executor_of(self, schedule: Schedule, policy: type[Policy], listener: Listener | None = None) -> Executor:
         """Return an executor of other steps than the scheduled ones. An outage among them gets no calm."""

@@ -115,6 +115,7 @@ READ_REPLICAS: Final = "read_replicas"  # reads from followers, and stale reads
 CHOOSE_LEADERS: Final = "choose_leaders"
 PLACE_REPLICAS: Final = "place_replicas"  # by placement rules
 TIMESTAMPS: Final = "timestamps"  # that order all transactions, and snapshots at them
+CHANGE_SCHEMAS: Final = "change_schemas"  # with TiDB's global variables, so the cluster must be made for the run
 READ_TABLES: Final = "read_tables"  # by the coprocessor; the keys lie among those of TiDB, so the cluster must be ours
 READ_WEAKLY: Final = "read_weakly"  # such a read can end a store (tikv#20000), so the cluster must be that of one run
 ABILITIES: Final = (COLLECT_GARBAGE, READ_REPLICAS, CHOOSE_LEADERS, PLACE_REPLICAS, TIMESTAMPS)

@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import Self
 
 from quorumquake.cluster.api import (
+    CHANGE_SCHEMAS,
     PLACE_REPLICAS,
     READ_TABLES,
     READ_WEAKLY,
@@ -148,6 +149,7 @@ class ClusterWithAbilities(ContainerCluster):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
         if self.layout.options.tidb:
             found |= THROUGH_TIDB
+            found |= {CHANGE_SCHEMAS: Capability(available=True)} if self._origin == "for a run" else {}
         return remote.possible_faults(self._engine, found) if self._remote else found
 
     def _why_no_disks(self) -> str:

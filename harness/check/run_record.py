@@ -24,6 +24,7 @@ class _Described(msgspec.Struct):
     pd_version: str = ""
     stores: dict[str, str] | list[_Store] = []
     client: str = ""
+    tidb: dict[str, str] = {}
     nodes: dict[str, str] = {}
     advertised: dict[str, str] = {}
     settings: dict[str, list[str]] = {}
@@ -56,6 +57,8 @@ def _tested_versions(spec: RunSpec, described: _Described) -> dict[str, list[str
     of_stores = list(stores.values()) if isinstance(stores, dict) else [each.version for each in stores]
     upgraded = spec.releases[1:]
     versions = {"TiKV": [*(of_stores or [""]), *upgraded], "PD": [described.pd_version, *upgraded]}
+    if described.tidb:
+        versions["TiDB"] = [*described.tidb.values(), *upgraded]
     if library := spec.library:
         if component := _LIBRARIES.get(library.name.removeprefix("surrealdb-")):
             versions[component] = ["" if library.commit else library.version]

@@ -13,7 +13,7 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.system.version_numbers import Version, parse_version
 
-Component = Literal["TiKV", "PD", "client-go", "client-rust", "PostgreSQL"]
+Component = Literal["TiKV", "PD", "TiDB", "client-go", "client-rust", "PostgreSQL"]
 # The gravest harm comes first.
 Harm = Literal["lost write", "wrong read", "false failure", "outage", "crash", "failed call", "wrong timestamp"]
 Trials = Literal["runs", "programs"]  # the two kinds of trials in a search

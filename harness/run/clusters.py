@@ -7,7 +7,16 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.cluster.api import READ_REPLICAS, READ_TABLES, READ_WEAKLY, RELAY_RAFT, Capability, Cluster, Node
+from quorumquake.cluster.api import (
+    CHANGE_SCHEMAS,
+    READ_REPLICAS,
+    READ_TABLES,
+    READ_WEAKLY,
+    RELAY_RAFT,
+    Capability,
+    Cluster,
+    Node,
+)
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.connections.proxy import Proxy
@@ -56,6 +65,7 @@ _NO_CLIENT_GO: Final = Capability(
 _UNLISTED: Final = frozendict({
     RELAY_RAFT: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker"),
     RAW_KEYS: Capability(available=False, reason="it needs a real TiKV, such as --cluster docker"),
+    CHANGE_SCHEMAS: Capability(False, "it needs a real TiKV with its own TiDB: use --cluster docker --tidb 2"),
     READ_TABLES: _NO_CLIENT_GO,
     READ_WEAKLY: _NO_CLIENT_GO,
 })

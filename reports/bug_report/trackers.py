@@ -102,6 +102,8 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
         is_of_members = anomaly.name == "stalled-agreement" and not anomaly.about.regions
         return PD if anomaly.name == "stalled-timestamps" or is_of_members else TIKV
     tracker = PD if results.workload == "tso" else TIKV
+    if verdict.checker == "schema":
+        tracker = TIDB if anomaly.recognised else TIDB._replace(doubt="TiKV")
     has_gaps = any(other.checker == TAP and other.assumed for other in results.verdicts)
     is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"
     return tracker._replace(doubt="the client library") if is_undecided else tracker

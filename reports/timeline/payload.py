@@ -39,7 +39,7 @@ from quorumquake.reports.timeline.blocks import (
 from quorumquake.reports.timeline.hits import HitFinder, Hits
 from quorumquake.reports.timeline.orders import lab_rows, load_exits, read_marks
 from quorumquake.reports.timeline.scene import KeptOperations, Scene, find_invocations, select_operations
-from quorumquake.reports.timeline.servers import describe_servers, read_drill_rows
+from quorumquake.reports.timeline.servers import declared_rows, describe_servers, read_drill_rows
 from quorumquake.reports.words.operations import NO_TRACES, Traces
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
@@ -94,6 +94,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         "states": scene.describe_states(),
         "servers": describe_servers(extras.series, scene.origin, scene.end),
         "drillRows": read_drill_rows(extras.folder, scene.origin) or lab_rows(results, scene.origin),
+        "ownRows": declared_rows(extras.folder, scene.origin),
         "labMarks": [*read_marks(extras.folder, scene.origin), *load_exits(extras.folder, scene.origin)],
         "logSeconds": list(logs),
         "traceUrl": extras.traces.url.split(PLACEHOLDER) if extras.traces.url else [],

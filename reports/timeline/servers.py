@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Any, Final
 
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.drill.entries import DRILL, Ended, Started
@@ -46,6 +47,16 @@ def _thinned(spans: Sequence[Span[float]], width: int) -> list[Span[float]]:
         else:
             kept.append(span)
     return kept
+
+
+def declared_rows(folder: Folder | None, origin: int) -> list[tuple[str, list[tuple[int, int, str]]]]:
+    """Return the rows of bands that the capabilities add, as in ``Index.ownRows``."""
+    rows = (row for read in declared("bands") if folder for row in read(folder).items())
+    return [
+        (name, [(begin - origin, end - origin, printable(text, 200)) for begin, end, text in bands if end < 2**53])
+        for name, bands in rows
+        if bands
+    ]
 
 
 def read_drill_rows(folder: Folder | None, origin: int) -> list[tuple[int, int, str]]:

@@ -232,6 +232,7 @@ TRIALS = {
     "lockstep-keyspace": Fuzz("--keyspace DEFAULT --time-limit 30", (second_version,)),
     "requests-report": RequestsReport(),
     "table": Run(f"quorumquake run table {_IN_DOCKER} --deep --only-new --workload-opt engine_mb=4 --time-limit 70"),
+    "schema": Run(f"quorumquake run schema {_IN_DOCKER} --tidb 2 --only-new --nemesis none --time-limit 90"),
     "storm": Run(f"quorumquake run storm {_IN_DOCKER} --only-new --time-limit 60", needs=(local_engine,)),
     "leaks": Run(
         f"quorumquake run bank {_IN_DOCKER} --deep --change-feed --leaks fail --only-new --time-limit 40",

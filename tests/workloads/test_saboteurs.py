@@ -23,7 +23,8 @@ from quorumquake.workloads.parts import base
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.workloads import saboteurs
 
-SIMULATED = [name for name in WORKLOADS if name not in ("raw", "storm", "table", "weak-reads")]  # have own tests
+WITH_OWN_TESTS = ("raw", "schema", "storm", "table", "weak-reads")
+SIMULATED = [name for name in WORKLOADS if name not in WITH_OWN_TESTS]
 SABOTEURS = {
     "drops": saboteurs.DropsWrites,
     "loses": saboteurs.LosesLastSecond,

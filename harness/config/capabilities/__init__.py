@@ -24,6 +24,7 @@ _NAMES: Final = (
     "live",
     "program",
     "rules",
+    "schema",
     "stalls",
     "storm",
     "table",

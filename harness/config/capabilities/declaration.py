@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Self, cast
 
-type Part = Literal["features", "proofs", "sections", "stories", "story_additions", "commands", "rounds"]
+type Part = Literal["features", "proofs", "sections", "stories", "story_additions", "bands", "commands", "rounds"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,6 +57,7 @@ class Declaration(NamedTuple):
             document. Their level says whether the screen shows them, or only the page.
         stories: functions that tell the whole story of its own anomalies; see ``reports.run.story``.
         story_additions: functions that add to the story of any anomaly.
+        bands: functions from a run folder to rows of its timeline by name, as lists of begin, end and text.
         commands: commands of click.
         rounds: subclasses of ``Sort``, the sorts of rounds of ``explore``.
     """
@@ -70,5 +71,6 @@ class Declaration(NamedTuple):
     sections: tuple[str, ...] = ()
     stories: tuple[str, ...] = ()
     story_additions: tuple[str, ...] = ()
+    bands: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     rounds: tuple[str, ...] = ()

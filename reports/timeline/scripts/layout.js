@@ -58,6 +58,9 @@ export class Layout {
     this.left = width < NARROW ? 58 : 72;
     this.#addIncidents();
     this.#addDrillRows();
+    for (const [name, terms] of data.index.ownRows) {
+      this.#addTerms(name, terms, (word, period) => ({ tip: `The ${name}: ${word}, ${period}`, colour: "info" }));
+    }
     this.#addLabMarks();
     this.#addClients(view.process);
     this.#addFaults(view.node);

@@ -107,6 +107,8 @@ interface Index {
   servers: Servers;
   /** The rows of a drill, or of a lab's costs. */
   drillRows: Term[];
+  /** The rows that capabilities add, such as the states of schema changes. */
+  ownRows: [name: string, terms: Term[]][];
   /** The notes and the rates of a lab, and the early ends of the user's load: the time, the kind and the text. */
   labMarks: [number, "note" | "rate" | "load exit", string][];
   incidents: Incident[];

@@ -44,7 +44,8 @@ def test_runs_differ_and_leave_some_faults_out():
 
 
 @pytest.mark.parametrize(
-    "workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw", "storm", "table", "weak-reads"}]
+    "workload",
+    [name for name in WORKLOADS if name not in {"http", "placement", "raw", "schema", "storm", "table", "weak-reads"}],
 )
 def test_all_workloads_accept_what_is_drawn(workload):
     specs = generation(search(workload=workload, seed=zlib.crc32(workload.encode())), size=5 * properties.SEEDS)

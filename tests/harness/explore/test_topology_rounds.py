@@ -90,9 +90,7 @@ def test_a_search_with_tidb_draws_only_rounds_that_a_run_accepts_and_names_the_o
         assert any(left_out in note for note in offer.notes), left_out
     tally = RoundsTally(1, None, options, nemeses=offer.nemeses, themes=offer.themes)
     recipes = [draw_next(tally) for _ in range(30)]
-    assert (
-        {"bank", "focused", "guided"} <= {recipe.sort for recipe in recipes} <= {"bank", "focused", "guided", "outage"}
-    )
+    assert {recipe.sort for recipe in recipes} - {"outage"} == {"bank", "focused", "guided", "schema"}
     for recipe in recipes:
         order = RoundOrder(1, recipe, 200, options)
         assert plan_round(order, "unused").spec.through_tidb

@@ -34,7 +34,7 @@ MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
 SERVICE = {"target": "asgi:examples.payments.app:app", "mapping": "examples/payments/payments.toml"}
 
 
-SIMULATED = sorted(WORKLOADS.keys() - {"placement", "raw", "storm", "table", "weak-reads"})
+SIMULATED = sorted(WORKLOADS.keys() - {"placement", "raw", "schema", "storm", "table", "weak-reads"})
 QUICK = {"register"}
 
 

@@ -172,7 +172,7 @@ def test_convert_warns_of_a_spreadsheet(tmp_path, capfd, available, monkeypatch)
 
 
 def test_each_workload_has_a_profile():
-    in_docker = {"placement", "storm", "table", "weak-reads"}
+    in_docker = {"placement", "schema", "storm", "table", "weak-reads"}
     assert WORKLOADS.keys() - memory_estimate.OF_WORKLOADS.keys() == in_docker
 
 

@@ -1,0 +1,1 @@
+"""The record of the workload ``schema``: its entries, and the parts of a table."""

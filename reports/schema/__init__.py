@@ -1,0 +1,1 @@
+"""What reports say about the episodes of schema changes."""
