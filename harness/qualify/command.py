@@ -8,6 +8,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, override
 
+from msgspec.structs import replace
+
 from quorumquake.harness.campaigns.announcements import tested_words
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.suite import Outputs, Suite, run_suite
@@ -140,11 +142,12 @@ class _Qualification(Suite):
     @override
     def publish(self, result: SuiteResult, outputs: Outputs) -> ExitCode:
         decided = qualification(self.agenda, self.topology, self.present, self.lacking)
+        if is_stopping():  # also if the required steps have passed
+            decided = replace(decided, code=worst_code([decided.code, ExitCode.INTERRUPTED]))
         path = self.agenda.folder / _FILE
         document = qualification_document(decided, str(path.with_suffix(".html")))
         if decided.more_s:
             say(f"to go on, repeat the command with --resume {self.agenda.folder} --budget {minutes(decided.more_s)}")
         code = write_files(dataclasses.replace(document, cases=()), markdown=path.with_suffix(".md"))
         code = try_writing(lambda: RunFolder.write_json(path.with_suffix(".json"), decided), code)
-        stopped = ExitCode.INTERRUPTED if is_stopping() else ExitCode.VALID
-        return worst_code([code, stopped, outputs.publish(document, decided, path.with_suffix(".html"))])
+        return worst_code([code, outputs.publish(document, decided, path.with_suffix(".html"))])

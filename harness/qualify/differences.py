@@ -44,7 +44,7 @@ def differences(plan: Plan) -> list[str]:
         found.insert(0, "No topology was given, so the numbers of servers, their zones and their settings are ours.")
     elif (own := len(servers.topology.tidb_servers)) != servers.tidb:
         found.insert(0, f"{count(servers.tidb, 'TiDB server')} instead of {own}; --tidb sets their number.")
-    return sorted(found, key=lambda sentence: " = " in sentence)  # single settings come last
+    return found
 
 
 def _changes(notes: Sequence[str], file: str) -> Iterator[str]:
@@ -53,7 +53,9 @@ def _changes(notes: Sequence[str], file: str) -> Iterator[str]:
     for note in notes:
         text = note.replace(file, "your topology") if file else note
         if change := _CHANGE.fullmatch(text):
-            if change["why"] != "--version wins":
-                yield f"{'Added ' if change['verb'] == 'added' else ''}{change['what']}, because {change['why']}."
+            if " = " in change["what"]:
+                yield f"Settings {change['verb']}, because {change['why']}: {change['what']}."
+            elif change["why"] != "--version wins":
+                yield f"{upper_first(change['what'])}, because {change['why']}."
         elif file and (note.startswith(f"{file}: ") or " changes keys of " in note):
             yield f"{upper_first(text)}."

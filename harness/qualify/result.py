@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.announcements import skipped_faults
 from quorumquake.harness.campaigns.trial import CUT_OFF
+from quorumquake.harness.config.capabilities.program import ProgramOptions
 from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed, printable
@@ -51,7 +52,7 @@ def qualification(agenda: Agenda, topology: Deployment | None, present: str, lac
         present=present,
         planted=planted_bug(plan.spec.bug, plan.spec.workload_options),
         accepted=list(dict.fromkeys(_accepted(runs))),
-        differences=[*differences(plan), *_conditions(plan, folders, checks)],
+        differences=sorted([*differences(plan), *_conditions(plan, folders, checks)], key=lambda text: " = " in text),
         tested=_tested(plan, topology, folders),
         images=_images(_folders(agenda.done)),
         checks=checks,
@@ -164,7 +165,7 @@ def _tested(plan: Plan, topology: Deployment | None, folders: Sequence[RunFolder
     versions = dict.fromkeys(
         phrase for folder in folders for phrase in run_facts(folder).get("versions", "").split(", ")
     )
-    found = {name: facts.get(name, "") for name in ("name", "note", DATE)} | {"versions": ", ".join(versions)}
+    found = {"name": plan.spec.name, "note": plan.spec.note, DATE: facts.get(DATE, ""), "versions": ", ".join(versions)}
     if servers := plan.spec.docker:
         zones = len(set(servers.labels.zones.values())) if servers.labels else 0
         sizes = [f"{servers.pd} PD", count(servers.kv, "store"), *([f"{servers.tidb} TiDB"] if servers.tidb else [])]
@@ -200,7 +201,9 @@ def _builds(plan: Plan, folders: Sequence[RunFolder]) -> list[Build]:
 
 def _gaps(required: Sequence[Step], present: str) -> Iterator[str]:
     for phrase in skipped_faults(required[0].plans):
-        yield f"These faults: {phrase}."
+        yield f"Faults: {phrase}."
     if not present:
         yield "The upgrade from your present release: give --from."
-    yield "Your own application, and disasters such as the loss of a majority: see `quorumquake drill`."
+    if not ProgramOptions.read(required[0].specs[0]).verify:
+        yield "Your own program: give --load and --verify."
+    yield "Disasters, such as the loss of a majority: see the command drill."

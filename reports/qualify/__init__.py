@@ -1,1 +1,1 @@
-"""The result of ``qualify``, and its page: ``views.py`` has the first printed page, and ``evidence.py`` the rest."""
+"""The result of ``qualify``. ``views.py`` and ``costs.py`` make its first sheet, and ``evidence.py`` the rest."""

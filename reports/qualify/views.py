@@ -16,16 +16,14 @@ from quorumquake.reports.document.model import (
     Level,
     Note,
     Paragraph,
-    Row,
     Section,
     Signature,
-    Table,
     Text,
     Words,
     facts,
 )
-from quorumquake.reports.drill.lines import Cell, Line
-from quorumquake.reports.qualify.evidence import BUGS, anchor_of, evidence, failures, row_anchor
+from quorumquake.reports.qualify.costs import costs, further_costs, joined
+from quorumquake.reports.qualify.evidence import BUGS, anchor_of, evidence
 from quorumquake.reports.qualify.result import NOT_TESTED, Check, Qualification, minutes
 
 _REASONS: Final = 3  # on the first page
@@ -33,7 +31,6 @@ _BUGS: Final = 16
 _NAMES: Final = 5
 _DIGEST: Final = len("sha256:") + 12
 _GRAVEST_FIRST: Final = ("lost data", "lost write", "wrong data", "wrong read", "crash", "outage", "stall")
-_COSTS: Final = frozendict({"lost": "payments lost", "down": "writes down", "failed": "payments failed"})
 _TOPICS: Final = frozendict({
     "guarantee": "guarantee",
     "rows": "failure",
@@ -51,10 +48,11 @@ def qualification_document(result: Qualification, page: str) -> Document:
         *_reasons(result),
         Section("How the test differs from your cluster", [Bullets(result.differences)], level=Level.SUMMARY),
         Section("What was tested", list(_tested(result))),
-        Section(f"What a failure costs{' in the simulation' if result.is_simulated else ''}", [_costs(result)]),
+        Section(f"What a failure costs{' in the simulation' if result.is_simulated else ''}", costs(result)),
         Section("Known bugs that concern you", list(_bugs(result.bugs)), level=Level.SUMMARY),
         Section("Not tested", list(_not_tested(result))),
         Section("", [signature]),
+        further_costs(result),
         *evidence(result),
     ]
     return Document(
@@ -132,60 +130,16 @@ def _tested(result: Qualification) -> Iterator[Block]:
     for check in passed:
         if check.topic in ("run", "deep", "workload"):
             through = f" through {check.through}" if check.through else ""
-            effort = f": {count(check.operations, 'operation')}{through}, {check.faults or 'no faults'}"
+            effort = f": {count(check.operations, 'operation')}{through}; we caused {check.faults or 'no faults'}"
             yield Fact("held", [_linked(check, check.title), Text(effort, level=Level.SUMMARY)])
     promises = [_linked(check, check.title) for check in passed if check.topic == "guarantee"]
-    yield Fact("held", _joined(promises, ". "), level=Level.SUMMARY)
+    yield Fact(count(len(promises), "guarantee"), joined(promises, ". "), level=Level.SUMMARY)
     counts = group_by(passed, lambda check: check.topic)
-    words = [
-        count(len(counts[topic]), _TOPICS[topic]) for topic in ("guarantee", "past bug", "seed") if topic in counts
-    ]
-    yield Fact("also passed", Text(listed(words), link="#steps"))
+    words = [count(len(counts[topic]), _TOPICS[topic]) for topic in ("past bug", "seed") if topic in counts]
+    also = [f"the tests of {words[0]}", *words[1:]] if "past bug" in counts else words
+    yield Fact("also passed", Text(listed(also), link="#steps"))
     for check in result.checks:
         yield from (Fact("limit", limit.sentence) for limit in check.limits if check.is_required)
-
-
-def _joined(texts: Sequence[Words], separator: str) -> list[str | Text]:
-    groups = ([text] if isinstance(text, str | Text) else text for text in texts)
-    return [piece for group in groups for piece in (separator, *group)][1:]
-
-
-def _costs(result: Qualification) -> Table:
-    old = {line.name: line for check, line in failures(result) if check.topic == "present" and line.cells}
-    measured = [(check, line) for check, line in failures(result) if check.topic != "present" and line.cells]
-    rows = []
-    for check, line in measured:
-        cells = [_cell(line.cells[column]) for column in _COSTS]
-        before = [_cell(old[line.name].cells["down"]) if line.name in old else "-"] if old else []
-        name = Text(line.title, link=f"#{row_anchor(check, line)}")
-        rows.append(Row([name, *cells, *before, _limits(check, line)]))
-    heads = ["failure", *_COSTS.values(), *([f"down on {result.present}"] if old else []), "limits"]
-    has_limit = any(limit.column != "lost" for check, _ in measured if check.drill for limit in check.drill.limits)
-    caption = [
-        "" if has_limit else "No limit on outages was set, so any length passes: see --limit. ",
-        Text(
-            f"Each figure is a sample from this test{', through TiDB' if any(c.through for c, _ in measured) else ''}."
-            " Writes down: until all accounts took payments again. Failed: the share during the failure.",
-            level=Level.SUMMARY,
-        ),
-    ]
-    return Table(heads, rows, figures=range(1, len(heads) - 1), caption=caption)
-
-
-def _cell(cell: Cell) -> Words:
-    return [Text(cell.text, mark=cell.mark), Text(cell.no_failover, is_aside=True)]
-
-
-def _limits(check: Check, line: Line) -> Words:
-    texts = [
-        Text(
-            limit.text.rpartition(":")[2].strip() + ("" if verdict == "holds" else f" is {verdict}"),
-            mark="good" if verdict == "holds" else "bad" if verdict == "broken" else "unsure",
-        )
-        for limit in (check.drill.limits if check.drill else ())
-        if (verdict := limit.rows.get(line.name))
-    ]
-    return _joined(texts, ", ") or "none"
 
 
 def _gravity(concern: Concern) -> int:
@@ -198,13 +152,13 @@ def _bugs(concerns: Sequence[Concern]) -> Iterator[Block]:
     groups = group_by(sorted(concerns, key=_gravity), lambda concern: concern.applies)
     applying, possible = groups.get("yes", []), groups.get("if-used", [])
     for harm, own in group_by(applying[:_BUGS], lambda concern: concern.bug.harm).items():
-        yield Fact(harm, _joined([_bug(concern) for concern in own], "; "))
+        yield Fact(harm, joined([_bug(concern) for concern in own], "; "))
     yield Fact("more", Text(f"{len(applying) - _BUGS} less grave ones" if applying[_BUGS:] else "", link=f"#{BUGS}"))
     features = [
         [Text(needs, link=f"#{BUGS}"), f" ({len(own)}: {', '.join(dict.fromkeys(each.bug.harm for each in own))})"]
         for needs, own in group_by(possible, lambda concern: concern.needs).items()
     ]
-    yield Fact("only if you use", _joined(features, "; "))
+    yield Fact("only if you use", joined(features, "; "))
     absent = list(dict.fromkeys(concern.needs for concern in groups.get("no", ())))
     others = f" {len(groups['no'])} more need what your topology lacks: {listed(absent, 'or')}." if absent else ""
     yield Paragraph(
@@ -231,7 +185,7 @@ def _not_tested(result: Qualification) -> Iterator[Block]:
     yield Fact("no verdict", Text(listed(others), link="#steps"))
     impossible = [check for check in untested if not check.needs_s and not check.runs]
     yield Fact("cannot run", Text(_counted(impossible), link="#steps"))
-    yield Fact("not planned", " ".join(result.gaps), level=Level.SUMMARY)
+    yield Fact("left out", " ".join(result.gaps), level=Level.SUMMARY)
 
 
 def _counted(checks: Sequence[Check]) -> str:
