@@ -20,7 +20,8 @@ from quorumquake.harness.qualify.agenda import Agenda, Done
 from quorumquake.harness.qualify.differences import differences, features_of
 from quorumquake.harness.qualify.steps import Step
 from quorumquake.harness.records.bug_conditions import concerns
-from quorumquake.harness.records.release_bugs import Build, known_bugs
+from quorumquake.harness.records.release_bugs import Build, KnownBug, known_bugs
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.campaigns.many_runs import reported_phrase
@@ -56,7 +57,7 @@ def qualification(agenda: Agenda, topology: Deployment | None, present: str, lac
         tested=_tested(plan, topology, folders),
         images=_images(_folders(agenda.done)),
         checks=checks,
-        bugs=concerns(known_bugs(_builds(plan, folders)), features_of(plan, topology)),
+        bugs=concerns([*known_bugs(_builds(plan, folders)), *_bugs_of_tidb(plan)], features_of(plan, topology)),
         gaps=list(_gaps([done.step for done in own if done.step.is_required], present)),
         not_required=list(lacking),
         budget_s=agenda.budget_s,
@@ -197,6 +198,16 @@ def _builds(plan: Plan, folders: Sequence[RunFolder]) -> list[Build]:
         build_in("TiKV", tag, (), f"{servers.kv_image}:{tag}"),
         build_in("PD", tag, (), f"{servers.pd_image}:{tag}"),
     ]
+
+
+def _bugs_of_tidb(plan: Plan) -> Iterator[KnownBug]:
+    """Yield our findings in TiDB, if the test or the user's topology has one. We list no other bugs of TiDB."""
+    servers = plan.spec.docker
+    if servers and (servers.tidb or (servers.topology and servers.topology.tidb_servers)):
+        tag = servers.tag_of("tidb")
+        for each in shipped_findings().values():
+            if each.component == "TiDB" and each.is_expected_in(tag):
+                yield KnownBug("TiDB", each.title, each.harm or "", each.link, tag in each.seen, "", each.fixed_on)
 
 
 def _gaps(required: Sequence[Step], present: str) -> Iterator[str]:

@@ -34,6 +34,7 @@ from quorumquake.harness.run.servers import servers_of
 from quorumquake.harness.run.shared_options import SHARED
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.qualify.result import Topic
+from quorumquake.workloads.parts.registry import workload_class
 
 _UPGRADE: Final = "upgrade"
 _ROWS_IN_A_RUN: Final = 3  # each run of a drill needs a cluster and a baseline, but a long one may not fit the budget
@@ -137,10 +138,10 @@ class Planner:
     def _runs(self, topic: Topic, workloads: Sequence[str], seed: int) -> list[Step]:
         keys: dict[str, Any] = {"workloads": workloads, "seeds": str(seed), "drill": None}
         keys |= {} if topic == "run" else {"require": []}
+        keys |= {"nemesis": UNNAMED_FAULTS, "limits": []} if topic == "workload" else {}
         part, plans = self._planned(self._with_lease(self._options), **keys)
-        faults = dict.fromkeys(
-            _FAULT_WORDS.get(name, name) for names in self._gate.nemesis for name in names.split(",")
-        )
+        nemeses = keys.get("nemesis", self._gate.nemesis)
+        faults = dict.fromkeys(_FAULT_WORDS.get(name, name) for names in nemeses for name in names.split(","))
         title = f"{_promise_of(workloads)} under {listed(list(faults))}"
         return [Step(topic, f"{listed(workloads)}, seed {seed}", title, part, plans)]
 
@@ -198,6 +199,7 @@ class Planner:
 
     def _workloads(self) -> Iterator[Step]:
         for name in self._further.workloads:
+            workload_class(name)  # a wrong name is an error, and no step that cannot run
             plan = partial(self._runs, "workload", [name], self._seeds[0])
             yield from _if_possible("workload", name, _promise_of([name]), plan)
 

@@ -127,7 +127,7 @@ class KnownBug(msgspec.Struct, frozen=True):
         fixed_on: for an open bug, the upstream branches that have the fix.
     """
 
-    component: Server
+    component: Literal[Server, "TiDB"]
     title: str
     harm: str
     link: str

@@ -109,7 +109,11 @@ def _reasons(result: Qualification) -> Iterator[Note]:
     groups = list(group_by(result.deciding, lambda check: (check.state, check.reason)).values())
     for first, *others in groups[:_REASONS]:
         is_bad = first.state != NOT_TESTED
-        subject = f"{first.name}: {lower_first(first.title)}" if is_bad else listed([c.name for c in (first, *others)])
+        subject = (
+            f"{first.name}, the test that {lower_first(first.title)}"
+            if is_bad
+            else listed([c.name for c in (first, *others)])
+        )
         name = {"failed": "failed", "unknown": "doubt"}.get(first.state, "missing")
         yield Note(name, [_linked(first, subject), f". {first.reason}"], lines=5)
     more = [check.name for group in groups[_REASONS:] for check in group]
@@ -163,8 +167,8 @@ def _bugs(concerns: Sequence[Concern]) -> Iterator[Block]:
     others = f" {len(groups['no'])} more need what your topology lacks: {listed(absent, 'or')}." if absent else ""
     yield Paragraph(
         f'No release fixes a bug unless one is named. "Maybe": we do not know if this build has it.{others} Our list'
-        f" is of {bug_list().dated}, and has gaps: it lacks TiDB, client libraries, slowness and most stalls. It does"
-        " not change the decision.",
+        f" is of {bug_list().dated}, and has gaps: it lacks most bugs of TiDB, the client libraries, slowness"
+        " and most stalls. It does not change the decision.",
         is_caption=True,
     )
 
