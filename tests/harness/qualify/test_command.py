@@ -47,7 +47,7 @@ def gate(call):
         path = Path("qualification.toml")
         path.unlink(missing_ok=True)
         assert call("new", "qualification", *options)[0] == ExitCode.VALID
-        text = path.read_text()
+        text = path.read_text().replace('["schema"]', "[]")
         for key, value in (SHORT | keys).items():
             text = re.sub(rf"(?m)^{key} = .*", f"{key} = {value}", text, count=1)
         path.write_text(text)
@@ -83,6 +83,7 @@ def test_the_dry_run_has_the_core_first_and_keeps_the_lease_of_the_user(call):
     assert [step["topic"] for step in steps if step["is_required"]] == ["run", "drill", "deep", "upgrade"]
     assert all(row in steps[1]["name"] for row in ("store-dies", "pd-dies", "zone-lost", "pd-cut-off"))
     assert {"present", "guarantee", "rows", "past bug", "seed"} <= {step["topic"] for step in steps[4:]}
+    assert [step["why_not"] for step in steps if step["name"].startswith("schema")] == [""]
     assert 30 * 60 < sum(step["seconds"] for step in steps if step["fits"]) < 40 * 60
     assert "clock-drift" in err
     assert "added to" not in "".join(line for line in err.splitlines() if "lease" in line)
@@ -108,6 +109,7 @@ def test_a_release_passes_with_a_page_whose_links_lead_somewhere(gate, machine):
     for words in ("sha256:2a66e2885500", "A store dies", "down on v8.5.4", "one machine", "Deploy v8.5.8"):
         assert words in first_page()
     assert "deleted keys back" in first_page()
+    assert "TiDB: an old snapshot reads through a new index" in first_page()
     assert "declares sync" not in first_page()
     assert "declares sync" in page
     assert "A store dies" in (LATEST / "qualification.md").read_text()

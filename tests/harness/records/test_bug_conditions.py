@@ -22,6 +22,9 @@ WORDS = {
     "follower reads": "follower read",
     "reads at RCCheckTS (tidb_rc_read_check_ts)": "tidb_rc_read_check_ts",
     "a flashback": "flashback",
+    "changes of partitions": "partitions",
+    "global indexes": "global index",
+    "AUTO_ID_CACHE 1": "AUTO_ID_CACHE 1",
 }
 
 
