@@ -35,8 +35,8 @@ def can_run(step: Command | Block) -> bool:
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
 FOLLOWED = ["other-histories.md", "python.md", "tutorial.md"]
-SEEDING = {"--seed", "--seeds", "--scenario", "--resume"}
-NO_DRY_RUN = ("runs/", "short.toml", "junit.xml", "--seeds")  # a dry run writes no such file, and has one seed
+SEEDING = {"--seed", "--scenario", "--resume"}
+RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
 
 def apply(diff: str, path: Path) -> None:
@@ -107,7 +107,7 @@ def test_the_runs_of_a_page_can_be_planned(page: str, tmp_path: Path) -> None:
         elif (
             step.can_run_alone
             and step.words[0] in ("new", "run", "drill", "gate")
-            and not any(map(step.line.count, NO_DRY_RUN))
+            and not any(map(step.line.count, RESULTS))
         ):
             done = quorumquake(*step.words, *(["--dry-run"] if step.words[0] != "new" else []), cwd=tmp_path)
             code = step.code if step.code == ExitCode.ENVIRONMENT else ExitCode.VALID
