@@ -112,7 +112,7 @@ def _reasons(result: Qualification) -> Iterator[Note]:
         subject = (
             f"{first.name}, the test that {lower_first(first.title)}"
             if is_bad
-            else listed([c.name for c in (first, *others)])
+            else "; ".join(check.name for check in (first, *others))
         )
         name = {"failed": "failed", "unknown": "doubt"}.get(first.state, "missing")
         yield Note(name, [_linked(first, subject), f". {first.reason}"], lines=5)
@@ -201,7 +201,7 @@ def _counted(checks: Sequence[Check]) -> str:
         names = [name for check in own for name in (check.name.split(", ") if topic == "rows" else [check.name])]
         which = "" if topic in ("seed", "past bug") else f" ({', '.join(abridged(names, _NAMES))})"
         phrases.append(count(len(names), _TOPICS[topic]) + which)
-    return listed(phrases)
+    return "; ".join(phrases)
 
 
 def _case(check: Check) -> Case:
