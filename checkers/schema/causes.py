@@ -24,6 +24,7 @@ from quorumquake.harness.records.schema.shape import (
 LIST_PANIC: Final = "list-partition-panic"
 _EARLY: Final = (QUEUED, "delete only", "write only", "write reorganization")
 _LATE: Final = ("delete reorganization", "public", "done")  # the backfill is complete, and readers use its result
+_NO_ROW_FOR_ENTRY: Final = 8133  # a read of an index
 _OF_ROWS: Final = ("rows-differ", "ways-differ", "wrong-count")
 
 
@@ -92,7 +93,8 @@ def _read_new_partitions_at_old_snapshot(case: _Case) -> bool:
 
 def _read_new_index_at_old_snapshot(case: _Case) -> bool:
     """TiDB hides the new index only from a transaction that began before the job."""
-    return case.flaw.name in _OF_ROWS and any(
+    lacks_row = case.statement.code == _NO_ROW_FOR_ENTRY and bool(case.way)
+    return (case.flaw.name in _OF_ROWS or lacks_row) and any(
         case.begin.end >= job.statement.start and case.spans_backfill(job) and case.may_use(name, index)
         for job in case.jobs
         for name, index in parts(job.change.edits, Index).items()

@@ -29,8 +29,7 @@ def test_each_anomaly_of_the_real_episodes_matches_its_finding():
     record = RunRecord(None, {"TiDB": ["8.5.8"]})
     anomalies = [anomaly for name in WITH_BUGS for anomaly in judge(recorded(name)).anomalies]
     labels = [recognise_anomaly(anomaly, record, {}) for anomaly in anomalies]
-    recorded_causes = set(PROVABLE) - {"old-snapshot-new-index"}
-    assert {(label.id, label.relation) for label in labels} == {(cause, "matches") for cause in recorded_causes}
+    assert {(label.id, label.relation) for label in labels} == {(cause, "matches") for cause in PROVABLE}
 
 
 def test_a_row_that_stays_lost_is_new_beside_the_known_bugs():
