@@ -107,7 +107,7 @@ def new_examples(folder: Path) -> str:
         raise UsageError(f"{target} exists already: run this command in another folder") from None
     patterns = ("*", "*/*", "*/settings/*")  # not all files, because a checkout may have run folders there
     for source in (file for pattern in patterns for file in _EXAMPLES.glob(pattern)):
-        if source.suffix in (".py", ".toml", ".json", ".yaml"):
+        if source.suffix in (".py", ".toml", ".json", ".yaml", ".sh", ".go", ".mod", ".sum"):
             copy = target / source.relative_to(_EXAMPLES)
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(source.read_bytes())

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, parse_cluster
+from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.options import LABELS, RUN, SERVERS
 from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.text import count, listed, printable
@@ -33,6 +34,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
     simulated = about.get("kind") == "simulated"
     stores = store_versions(about.get("stores"))
     servers = {"TiKV": listed(sorted(set(filter(None, stores)))), "PD": about.get("pd_version")}
+    servers["TiDB"] = _tidb_versions(about)
     programs = {**({} if simulated else servers), "quorumquake": versions.get("quorumquake")}
     facts = {
         **{name: str(spec.get(name) or "") for name in LABELS},
@@ -73,6 +75,8 @@ def tested_build(folder: RunFolder) -> str:
     about = _table(spec.get("description"))
     versions = sorted({version.lstrip("v") for version in store_versions(about.get("stores")) if version})
     tikv = f"TiKV {listed(versions)}" if versions and about.get("kind") != "simulated" else ""
+    if tidb := _tidb_versions(about):
+        tikv = f"TiDB {tidb} over {tikv}"
     cluster = parse_cluster(str(spec.get("cluster", "")))
     where = " in Docker" if cluster.new_servers else f" at {printable(spec.get('cluster', ''), _NAME)}"
     servers = about.get("server") or (tikv + where if tikv and cluster.title else tikv)
@@ -124,6 +128,10 @@ def _library(about: Mapping[str, Any], spec: Mapping[str, Any]) -> str:
     name = "SQL through TiDB" if spec.get("tidb_servers") else about.get("client", "")
     reason = spec.get("client_reason")
     return f"{name} ({reason})" if reason else str(name)
+
+
+def _tidb_versions(about: Mapping[str, Any]) -> str:
+    return listed(sorted({printable(str(version)) for version in _table(about.get("tidb")).values()}))
 
 
 def store_versions(stores: Any) -> list[str]:
@@ -189,6 +197,7 @@ def _options_without_effect(spec: Mapping[str, Any]) -> list[str]:
         "client-anomalies": has_library,
         "trace-url": not has_library,
         "set": bool(spec.get("set")),
+        **dict.fromkeys(OF_TIDB, bool(_table(spec.get("docker")).get("tidb"))),
         **{name: spec.get(RUN[name].field) != RUN[name].off for name in _MODES},
     }
     effects["staleness"] |= spec.get("read_from") in ("stale", "mixed")

@@ -34,7 +34,7 @@ def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
     pages = [page for page in ROOT.glob("docs/findings/*.md") if page.stem not in WITHOUT_TRIAL]
     findings = [BUILD.sub("", command) for page in pages for command in commands_in(page)]
     trials = [trial.command for trial in RUNS.values() if trial.is_finding and "--scenario" not in trial.command]
-    assert sorted(trials) == sorted(findings)
+    assert sorted(trials) == sorted(set(findings))
 
 
 def test_the_trials_have_the_commands_and_exit_codes_of_the_tutorial():

@@ -324,6 +324,15 @@ TRIALS = {
         also=tikv_not_blamed,
         is_finding=True,
     ),
+    **{
+        f"schema-{changes}": OnTidb(  # one command can show several findings, with different anomalies
+            f"quorumquake run schema --cluster docker --tidb 2 --nemesis none --workload-opt changes={changes}",
+            ExitCode.ANOMALY,
+            needs=(tidb,),
+            is_finding=True,
+        )
+        for changes in ("column", "index", "partitions", "rename")
+    },
     "range-panic": Run(
         "quorumquake run append --cluster docker --deep --locks fair --api-version 2 --keyspace k1 "
         "--seed 4 --time-limit 45",

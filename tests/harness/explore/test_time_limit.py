@@ -133,4 +133,4 @@ def exits(restarted):
     ],
 )
 def test_a_cut_off_hides_nothing_that_the_run_has_seen(verdict, code):
-    assert deep_run._as_cut_off(Results(exit_code=ExitCode.VALID, verdicts=[verdict])).exit_code == code
+    assert deep_run.as_cut_off(Results(exit_code=ExitCode.VALID, verdicts=[verdict])).exit_code == code

@@ -13,7 +13,6 @@ import pytest
 from quorumquake.checkers.stalls.explain import explain, facts_of
 from quorumquake.checkers.stalls.sweeps import Stall
 from quorumquake.harness.campaigns import trial
-from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EarlyStop, EnvironmentFailure, ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -145,9 +144,8 @@ def test_an_early_stop_is_no_error(tmp_path, kind, is_error):
 def test_the_summary_of_a_trial_that_stopped_early_tells_the_anomaly(tmp_path, monkeypatch):
     results = results_with(stall(), failure="it gave up", failure_kind="early-stop")
     finished = Finished(RunFolder(tmp_path), results, HISTORY, ExitCode.ANOMALY, results.failure)
-    monkeypatch.setattr(trial, "plan_run", lambda spec: spec)
     monkeypatch.setattr(trial, "run", lambda _: finished)
-    assert "region 2104" in trial.RunTrial(RunSpec.of(made.spec())).carry_out().summary
+    assert "region 2104" in trial.RunTrial(make_spec("bank", nemesis="none")).carry_out().summary
 
 
 def test_an_early_stop_does_not_hide_a_fault_that_was_left(tmp_path, monkeypatch):

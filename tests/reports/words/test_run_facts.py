@@ -8,6 +8,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.run.html import write_report
 from quorumquake.reports.words.run_facts import merged_facts, run_facts
+from quorumquake.reports.words.run_facts import tested_build as build_of
 from tests.reports import made
 
 DOCKER = {
@@ -32,6 +33,12 @@ def folder_of(base, description, name="20260102T030405Z-seed7"):
     folder.path.mkdir()
     folder.write_json(folder.spec, {"versions": {"quorumquake": "0.1.0"}, "description": description})
     return folder
+
+
+def test_a_run_through_tidb_names_its_release(tmp_path):
+    folder = folder_of(tmp_path, DOCKER | {"tidb": {"tidb1": "8.5.8", "tidb2": "8.5.8"}})
+    assert "TiDB 8.5.8" in run_facts(folder)["versions"]
+    assert "TiDB 8.5.8" in build_of(folder)
 
 
 def test_a_cluster_in_docker_has_images_and_measured_versions(tmp_path):
