@@ -42,6 +42,12 @@ def read_settings_list(given: str | Iterable[str]) -> tuple[str, ...]:
     return tuple(found.values())
 
 
+def below_tidb(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return options by name, in which ``set`` has only the settings of PD and TiKV."""
+    settings = tuple(text for text in options.get("set", ()) if text.startswith(("tikv.", "pd.")))
+    return {name: value for name, value in options.items() if name != "set"} | ({"set": settings} if settings else {})
+
+
 def settings_of_role(settings: Iterable[str], role: str) -> dict[str, Any]:
     """Return the values for a role, or for ``GLOBAL``, by their keys, which have dots and lack the role."""
     pairs = (text.removeprefix(f"{role}.").split("=", 1) for text in settings if text.startswith(f"{role}."))

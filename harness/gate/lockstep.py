@@ -12,6 +12,7 @@ from quorumquake.harness.config.command_options import FUZZ
 from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
 from quorumquake.harness.config.options import RUN, SERVERS, run_options
+from quorumquake.harness.config.server_settings import below_tidb
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import length
 from quorumquake.harness.core.time import SECOND
@@ -78,9 +79,8 @@ def plan_lockstep(table: Mapping[str, Any], versions: Sequence[str], of_runs: Ma
         raise UsageError("[lockstep] needs versions with the old release and the new one")
     if cluster_in(of_runs).kind != "docker":
         raise UsageError('[lockstep] needs cluster = "docker" below the line [options]')
-    options = {"time-limit": _TIME_LIMIT_S} | {name: value for name, value in of_runs.items() if name in _OF_RUNS}
-    if "set" in options:  # its clusters have no TiDB
-        options["set"] = tuple(each for each in options["set"] if each.startswith(("tikv.", "pd.")))
+    shared = {name: value for name, value in of_runs.items() if name in _OF_RUNS}
+    options = below_tidb({"time-limit": _TIME_LIMIT_S} | shared)
     if of_runs.get("api-version") == 2:
         options.setdefault("keyspace", DEFAULT_KEYSPACE)
     options |= read_options(table, _KEYS, "[lockstep]: ", "key")

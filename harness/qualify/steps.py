@@ -16,6 +16,7 @@ from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.campaigns.trial import RunTrial, Trial
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.server_settings import below_tidb
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import SECOND
@@ -126,9 +127,7 @@ class Planner:
     def _direct(self) -> dict[str, Any]:
         """Return the options of runs without TiDB and without the user's program."""
         names = (*SHARED, "bug", "out", "name", "note", "no-keep-data")
-        options = {name: self._options[name] for name in names if name in self._options and "tidb" not in name}
-        settings = tuple(text for text in options.pop("set", ()) if text.startswith(("tikv.", "pd.")))
-        return options | ({"set": settings} if settings else {})
+        return below_tidb({name: self._options[name] for name in names if name in self._options and "tidb" not in name})
 
     def _planned(self, options: Mapping[str, Any], **keys: Any) -> tuple[Part, list[Plan]]:
         """Return the last part of a gate that differs in these keys, and its plans."""
