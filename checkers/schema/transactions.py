@@ -84,8 +84,9 @@ class _Review:
         seen = None if is_apart or read.is_locking else found
         needed, allowed = self._ledger.bounds(read.where, during, seen, self._old)
         own = [row for row in self._new if row not in self._old and matches(row, read.where)]
-        missing = Counter(own + ([] if is_apart else needed)) - Counter(found)
-        surplus = Counter(found) - Counter([*allowed, *own])
+        rows: Counter[Any] = Counter(found)
+        missing = Counter(own + ([] if is_apart else needed)) - rows
+        surplus = rows - Counter([*allowed, *own])
         if aborted := [version.row for version in self._ledger.of(surplus) if version.maker.sent == math.inf]:
             what = f"{read.way} showed a write of a transaction that has not committed"
             return Flaw("G1a", statement, what, "No transaction has committed this.", f"It got {row_words(aborted)}.")

@@ -139,7 +139,7 @@ class Planner:
         keys |= {} if topic == "run" else {"require": []}
         keys |= {"nemesis": UNNAMED_FAULTS, "limits": []} if topic == "workload" else {}
         part, plans = self._planned(self._with_lease(self._options), **keys)
-        nemeses = keys.get("nemesis", self._gate.nemesis)
+        nemeses: Sequence[str] = keys.get("nemesis", self._gate.nemesis)
         faults = dict.fromkeys(_FAULT_WORDS.get(name, name) for names in nemeses for name in names.split(","))
         title = f"{_promise_of(workloads)} under {listed(list(faults))}"
         return [Step(topic, f"{listed(workloads)}, seed {seed}", title, part, plans)]

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.harness.records.schema.entries import DUPLICATE, Commit, Read, Row, Write
@@ -115,7 +115,7 @@ class Writer:
 
     # The operations.
 
-    def _version(self, row: Row, **changes: int | None) -> Row:
+    def _version(self, row: Row, **changes: Any) -> Row:
         return row._replace(**changes, ver=next(self._stage.serial))
 
     def _take_u(self) -> int | None:
