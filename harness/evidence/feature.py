@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv.table_rows import stored
 from quorumquake.harness.check.background import BackgroundChecks, EpochJob, EpochOutcome
 from quorumquake.harness.check.one_history import Check, acceptable_names
 from quorumquake.harness.check.parts import load_common
@@ -40,6 +39,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import traits_of
 lazy from quorumquake.cluster.tikv.access import Access
 lazy from quorumquake.cluster.tikv.clients.client_go import build, mvcc
+lazy from quorumquake.cluster.tikv.table_rows import stored
 
 MOST_KEYS: Final = 64
 MOST_ANOMALIES: Final = 40

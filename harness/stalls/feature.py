@@ -15,7 +15,6 @@ from quorumquake.checkers.stalls.checker import NAME, StallChecker
 from quorumquake.checkers.stalls.explain import name_of, summary_of
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv.table_rows import stored, stored_prefix
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
@@ -45,6 +44,7 @@ lazy from quorumquake.cluster.sim.bugs.catalogue import BUGS
 lazy from quorumquake.cluster.tikv import releases
 lazy from quorumquake.cluster.tikv.access import Access
 lazy from quorumquake.cluster.tikv.clients.client_go import build
+lazy from quorumquake.cluster.tikv.table_rows import stored, stored_prefix
 lazy from quorumquake.harness.workers.own_client import own_clients, own_probes
 
 

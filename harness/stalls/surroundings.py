@@ -8,7 +8,6 @@ from typing import Final
 
 from quorumquake.checkers.stalls.sweeps import LIBRARY_FAILURES
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv.table_rows import stored
 from quorumquake.harness.config.capabilities.live import LiveOptions
 from quorumquake.harness.config.capabilities.stalls import StallOptions
 from quorumquake.harness.config.options import RunSpec
@@ -21,6 +20,7 @@ from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.records.stalls.probes import Conditions
 from quorumquake.nemesis.active_faults import ActiveFault
 from quorumquake.workloads.parts.registry import traits_of
+lazy from quorumquake.cluster.tikv.table_rows import stored
 
 MOST_KEYS: Final = 64  # in each group: the workload's first ones, those that it wrote last, and those that fail
 _NO_ANSWER: Final = ("timeout", "unavailable", "undetermined", "lock-timeout")

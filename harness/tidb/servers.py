@@ -2,12 +2,12 @@
 
 from typing import Final, override
 
-from quorumquake.cluster.tikv.setup.given_settings import require_possible
 from quorumquake.harness.config.options import SERVERS, RunSpec
 from quorumquake.harness.config.server_settings import GLOBAL, settings_of_role
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.feature import Feature
+lazy from quorumquake.cluster.tikv.setup.given_settings import require_possible
 
 # The variables that the clients of a workload set in their own sessions.
 _OF_SESSIONS: Final = frozendict({

@@ -76,7 +76,7 @@ def test_a_damaged_spec_is_a_usage_error_with_one_sentence(folder, capsys):
         folder.spec.write_text(json.dumps(damaged))
         code = guarded(judge)
         said = capsys.readouterr().err
-        needed = name in {"workload", "workload_options", "nemesis", "seed", *spec["workload_options"]}
+        needed = name in {"nemesis", "seed", "workload"} or damaged.get("workload_options") != spec["workload_options"]
         is_older_run = name in {"scans", "lock_runs", "load"} and value == "missing"
         if code != ExitCode.VALID or (needed and not is_older_run):
             assert (code, said.count("\n")) == (ExitCode.USAGE, 1), (name, value, said)
