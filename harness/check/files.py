@@ -3,6 +3,7 @@
 import functools
 import math
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from quorumquake.harness.check.verdicts import Report, ignore, merged, require_m
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.verdict import exit_code
+from quorumquake.harness.core.verdict import Validity, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.history import History
@@ -71,44 +72,69 @@ def judge_file(
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
+    source = path if isinstance(path, Source) else open_history(path)
+    opened(source)
+    check = _FileCheck(kind, tuple(models), key_order, total, initial, order, deadline, known)
+    return check.judge(source, Given(columns, ignore_fields), report, sha256=sha256)
 
-    def load(source: Source, report: Report) -> tuple[Kind, History]:
-        found = kind_in(source, kind)
-        require_models(models or found.default, found)
-        _require_options(source.name, found, key_order, total, initial)
-        report(_about(found, models))
-        return found, load_as_it_is(source, found.encoder())
 
-    def judge(source: Source, names: Given, report: Report, *, sha256: bool) -> tuple[Results, History]:
-        """Judge one reading. If the file is ambiguous, the verdict stands only if the other readings agree."""
-        found, loaded = with_meaning(functools.partial(load, report=report), source, names)
-        readings = Readings(loaded, order, models or found.default)
+@dataclass(frozen=True)
+class _FileCheck:
+    """The arguments of ``judge_file`` that hold for every way to read the file."""
+
+    kind: str | None
+    models: tuple[str, ...]
+    key_order: str | None
+    total: int | None
+    initial: Any
+    order: str | None
+    deadline: float
+    known: Sequence[KnownAnomaly]
+
+    def judge(self, source: Source, names: Given, report: Report, *, sha256: bool) -> tuple[Results, History]:
+        """Load and check a history file; return the results and the history.
+
+        ``names`` says what its columns, fields and operations mean. If the file is ambiguous, the verdict stands only
+        if the other interpretations agree.
+        """
+        kind, loaded = with_meaning(functools.partial(self._load, report=report), source, names)
+        readings = Readings(loaded, self.order, self.models or kind.default)
         history = readings.history
         require_whole(history)
-        checkers, about = _plan(found, models, key_order, readings)
-        context = CheckContext(
-            {} if total is None else {"total": total},
-            models=tuple(about.asked),
-            deadline=deadline,
-            known=frozenset(entry.anomaly for entry in known),
-            initial=initial_in(source, initial),
-        )
+        checkers, about = _plan(kind, self.models, self.key_order, readings)
+        context = self._context(source, about)
 
         def report_provisional(results: Results) -> None:
-            report(accept(readings.provisional(results), known))
+            report(accept(readings.provisional(results), self.known))
 
         verdicts = run_checkers(checkers, history, context, about, report_provisional)
         verdicts = readings.settle(verdicts, lambda other: run_checkers(checkers, other, context, about, ignore))
-        results = accept(merged(about, verdicts, history, sha256=sha256), known)
+        results = accept(merged(about, verdicts, history, sha256=sha256), self.known)
         _require_success(results, history)
-        results = readings.confirm(results, lambda other: judge(other, Given(None, ()), ignore, sha256=False)[0].valid)
+        results = readings.confirm(results, self._validity_of)
         if results.valid is False:
             report(results)  # the verdict stands if the check is stopped now
-        return with_incidents(results, history, found.name), history
+        return with_incidents(results, history, kind.name), history
 
-    source = path if isinstance(path, Source) else open_history(path)
-    opened(source)
-    return judge(source, Given(columns, ignore_fields), report, sha256=sha256)
+    def _load(self, source: Source, report: Report) -> tuple[Kind, History]:
+        kind = kind_in(source, self.kind)
+        require_models(self.models or kind.default, kind)
+        _require_options(source.name, kind, self.key_order, self.total, self.initial)
+        report(_about(kind, self.models))
+        return kind, load_as_it_is(source, kind.encoder())
+
+    def _context(self, source: Source, about: Results) -> CheckContext:
+        return CheckContext(
+            {} if self.total is None else {"total": self.total},
+            models=tuple(about.asked),
+            deadline=self.deadline,
+            known=frozenset(entry.anomaly for entry in self.known),
+            initial=initial_in(source, self.initial),
+        )
+
+    def _validity_of(self, other_reading: Source) -> Validity:
+        results, _ = self.judge(other_reading, Given(None, ()), ignore, sha256=False)
+        return results.valid
 
 
 def _plan(
