@@ -55,7 +55,7 @@ class StatementPanics:
 
 
 def panic_in(line: str) -> str:
-    """Return the error and the place of the panic of a statement that a line of the log tells of; else empty."""
+    """If this log line reports a statement's panic, return its error and source location. Otherwise return nothing."""
     message, found = _MESSAGE.search(line), _ERROR.search(line)
     if not message or not found:
         return ""
