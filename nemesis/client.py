@@ -21,7 +21,7 @@ from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
-from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, WAIT_FOR, Op
+from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, UPGRADE, WAIT_FOR, Op
 from quorumquake.harness.core.planned import STEP, Wait
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.links import LINKS
@@ -110,6 +110,7 @@ class NemesisClient:
         facilities = facilities_of(cluster)
         self._proxy = facilities.proxy
         self._hosts = facilities.hosts
+        self._upgrades = facilities.upgrades
         self.verified: Counter[str] = Counter()
         self._real = not cluster.deterministic
         self._timeout_factor = REAL_TIMEOUT_FACTOR if self._real else 1.0
@@ -255,6 +256,8 @@ class NemesisClient:
             found = await attempt(fault, self._undo_again(entry, fault))
             if found and not found.verified:
                 failures[fault.id] = f"{fault.kind} {fault.id} could not be shown to be undone"
+        if self._upgrades and (problem := await self._upgrades.heal()):
+            failures[-1] = f"{UPGRADE}: {problem}"
         merged = merge_evidence(list(evidence.items())) if evidence else Evidence(verified=True)
         merged.verified = merged.verified and not failures
         merged.measured = {**merged.measured, **await self._settle()}

@@ -202,6 +202,10 @@ class Upgrades(Protocol):
         """Upgrade a node, and wait until it serves. If it does not, ``why`` in the evidence says so."""
         ...
 
+    async def heal(self) -> str:
+        """Undo what an unfinished upgrade holds up between its steps; return the problem if that fails."""
+        ...
+
 
 class Prunes(Protocol):
     """Frees the memory of a simulated cluster during a long run."""

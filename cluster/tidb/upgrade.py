@@ -21,7 +21,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import until
 
 _REQUEST_S: Final = 15.0  # TiDB itself waits 10 s for the owner of DDL
-_ACCEPT_S: Final = 90.0  # after a kill of that owner, the next one comes within 60 s
+_ACCEPT_S: Final = 30.0  # for one of the servers to accept a request
 
 
 class UpgradesWithTidb(NodeUpgrades):
@@ -31,6 +31,7 @@ class UpgradesWithTidb(NodeUpgrades):
         super().__init__(cluster, tag, replace)
         self._access = cluster.access
         self._tidbs = cluster.servers.of("tidb")
+        self._may_be_paused = False
 
     @override
     async def why_not_now(self) -> str:
@@ -41,24 +42,30 @@ class UpgradesWithTidb(NodeUpgrades):
     @override
     async def upgrade(self, name: str) -> Evidence:
         """Upgrade a node. DDL resumes after the last TiDB, and after one that fails, because the upgrade then stops."""
-        if self._servers[name] not in self._tidbs:
-            return await super().upgrade(name)
-        try:
-            evidence = await super().upgrade(name)
-        except EnvironmentFailure:
-            await self._announce("finish")
-            raise
-        if evidence.verified and name != self._tidbs[-1].name:
-            return evidence
-        if (problem := await self._announce("finish")) and evidence.verified:
+        evidence = await super().upgrade(name)
+        is_over = name == self._tidbs[-1].name or not evidence.verified
+        if is_over and (problem := await self.heal()) and evidence.verified:
             return Evidence(verified=False, measured=evidence.measured | {"why": problem})
         return evidence
+
+    @override
+    async def heal(self) -> str:
+        """Let DDL resume. PD keeps the pause, so it would outlast every TiDB, and be in the kept data of a run."""
+        if not self._may_be_paused:
+            return ""
+        for server in self._tidbs:  # an interrupted step may have stopped the only one
+            with contextlib.suppress(EnvironmentFailure):
+                await server.order("start")
+        problem = await self._announce("finish")
+        self._may_be_paused = bool(problem)
+        return problem and f"DDL stays paused, because {problem}"
 
     @override
     async def _hand_over(self, node: Server, parts: Parts) -> None:
         if node not in self._tidbs:
             await super()._hand_over(node, parts)
             return
+        self._may_be_paused = True  # TiDB pauses before it answers, also with an error
         if problem := await self._announce("start"):  # TiDB ignores a repetition
             raise EnvironmentFailure(problem)
         parts.end("pause DDL")

@@ -118,6 +118,10 @@ class NodeUpgrades:
             parts.end("leaders return")
         return Evidence(verified=True, measured=measured)
 
+    async def heal(self) -> str:
+        """Return no problem: PD and the stores keep no state of an upgrade between its steps."""
+        return ""
+
     async def _hand_over(self, node: Server, parts: Parts) -> None:
         """Prepare the others for the stop of a server that is no store."""
         if not (await self._moves.resign(node.name)).verified:

@@ -184,6 +184,9 @@ class Upgrades:
         self.upgraded.append(name)
         return Evidence(not self._why, {"why": self._why} if self._why else {})
 
+    async def heal(self) -> str:
+        return ""
+
 
 def upgradable(upgrades: Upgrades) -> IdleCluster:
     cluster = IdleCluster()
