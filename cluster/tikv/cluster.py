@@ -117,14 +117,14 @@ class TikvCluster(HostCluster):
             if self.arrangement:
                 await self.arrangement.choose_pd_leader()
             await self.servers.start_all("tikv")
+            for server in self.servers.of("tidb")[:1]:
+                await server.order("start")  # it creates its system tables while PD adds replicas
         on_step(f"waiting for PD and {stores} stores")
         if self.api.access.keyspace and not boot:
             await check_keyspace(self.api)
         await wait_until_ready(self.api, stores, check, is_new=boot)
-        if boot and (split_keys or self.servers.of("tidb")):
+        if boot and split_keys:
             await wait_for_votes(self.api, self.facilities().timers().election_ms / 2 / 1000)  # the shortest timeout
-        for server in self.servers.of("tidb")[:1] if boot else ():
-            await server.order("start")  # it creates its system tables meanwhile
         warnings = [] if boot else await self._readmit_stores(on_step)
         self.facts |= {"start_warnings": warnings} if warnings else {}
         if self.arrangement and self.arrangement.rules:
