@@ -151,7 +151,13 @@ class NemesisClient:
         policy = (
             Written(schedule, real=self._real)
             if self._keeps_times
-            else Drawn(schedule, real=self._real, awaits_clients=awaits_clients, skips_held=skips_held)
+            else Drawn(
+                schedule,
+                real=self._real,
+                awaits_clients=awaits_clients,
+                skips_held=skips_held,
+                tidbs=self._topology.tidbs,
+            )
         )
         splits = LateSplits(schedule, self._topology)
         is_on_hosts = self._hosts is not None

@@ -34,11 +34,15 @@ class Drawn(Policy):
     last one, and then lasts as long as planned. One that takes a majority away also waits while a store is replaced,
     which needs that majority.
 
+    The faults of TiDB come beside the others, so that neither layer takes the other's time. They only keep apart from
+    those at a majority, because TiDB cannot start without PD.
+
     Args:
         schedule: the faults.
         real: whether the cluster is a real one.
         awaits_clients: False if the operations of the clients say nothing about the cluster's recovery.
         skips_held: whether to drop the faults that are due during a hold, unless none of their kind was verified.
+        tidbs: the TiDB servers.
         most_repairs: see ``Policy``.
     """
 
@@ -49,18 +53,20 @@ class Drawn(Policy):
         real: bool,
         awaits_clients: bool = True,
         skips_held: bool = False,
+        tidbs: Collection[str] = (),
         most_repairs: float = math.inf,
     ) -> None:
         super().__init__(schedule, real=real)
         self.most_repairs = most_repairs
         self._awaits_clients = real and awaits_clients
         self._skips_held = skips_held
+        self._tidbs = frozenset(tidbs)
         self._disruptive_kinds = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         self._patience: float = PATIENCE_NS
         self._clients = ClientRecovery(0)
         self._begun: Counter[str] = Counter()  # operations, by name
-        self._verified: set[str] = set()  # the kinds of which a fault was verified
-        self._disruptions: set[int] = set()  # the ids of the faults in force that disrupt or slow
+        self._verified: set[tuple[str, bool]] = set()  # the sorts of which a fault was verified
+        self._disruptions: dict[int, PlannedFault] = {}  # the faults in force that disrupt or slow, by id
         self._has_new_store = False
 
     @override
@@ -81,35 +87,35 @@ class Drawn(Policy):
     @override
     def begin(self, entry: AgendaEntry, now: int) -> Op:
         self._begun[entry.op.f] += 1
-        if FAULTS[entry.fault.kind].recovery_ms:
+        if FAULTS[entry.fault.kind].recovery_ms and not self._is_on_tidb(entry.fault):
             self.disturb(now)
         return entry.op
 
     @override
     def complete(self, entry: AgendaEntry, done: Op) -> None:
         fault, kind = entry.fault, FAULTS[entry.fault.kind]
-        if kind.recovery_ms:
+        if kind.recovery_ms and not self._is_on_tidb(fault):
             self.disturb(done.time)
         if entry.is_injection and done.value["evidence"].get("verified"):
-            self._verified.add(fault.kind)
+            self._verified.add(self._sort_of(fault))
         if done.error or entry.is_wait:
             return
         if fault.kind == StoreReplacement.kind:
             self._has_new_store = entry.is_start
         if not entry.is_start:
-            self._disruptions.discard(fault.id)
+            self._disruptions.pop(fault.id, None)
         elif fault.duration and (kind.recovery_ms or kind.slows):
-            self._disruptions.add(fault.id)
+            self._disruptions[fault.id] = fault
 
     @override
     def queue_of(self, fault: PlannedFault) -> object:
-        return fault.kind, min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
+        return self._sort_of(fault), min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
 
     @override
     def is_too_late(self, fault: PlannedFault, now: int, *, is_held: bool) -> bool:
         if FAULTS[fault.kind].needs_calm and now > fault.start + _CALM_WAIT_NS:
             return True
-        if is_held and self._skips_held and fault.kind in self._verified:
+        if is_held and self._skips_held and self._sort_of(fault) in self._verified:
             return True
         return now > fault.start and not self.fits(fault, now)
 
@@ -139,9 +145,14 @@ class Drawn(Policy):
         if kind.needs_calm:
             is_disturbed = bool(self._disruptions) or not self._clients.most_recovered(now)
             return is_disturbed or any(other.needs_calm or other.recovery_ms or other.slows for other in starting)
-        is_last_chance = fault.kind not in self._verified and not self.fits(fault, now + POLL_NS)
+        is_last_chance = self._sort_of(fault) not in self._verified and not self.fits(fault, now + POLL_NS)
         if not self._real or not kind.recovery_ms or is_last_chance:
             return False
+        present = [*self._disruptions.values(), *(entry.fault for entry in under_way if entry.is_start)]
+        if self._is_on_tidb(fault):
+            return any(map(_takes_majority, present))
+        if _takes_majority(fault) and any(map(self._is_on_tidb, present)):
+            return True
         is_recovering = now - self._clients.disturbed_at < self._patience and not self._clients.all_recovered(now)
         is_replacing = self._has_new_store or any(entry.fault.kind == StoreReplacement.kind for entry in under_way)
         return is_recovering or any(other.needs_calm for other in starting) or (is_replacing and _takes_majority(fault))
@@ -150,7 +161,15 @@ class Drawn(Policy):
     def may_retry(self, outcome: Outcome, when: int) -> bool:
         fault = outcome.fault
         is_worthwhile = outcome.failed_starts < MAX_ATTEMPTS and (not fault.duration or when < fault.stop)
-        return super().may_retry(outcome, when) and (is_worthwhile or fault.kind not in self._verified)
+        return super().may_retry(outcome, when) and (is_worthwhile or self._sort_of(fault) not in self._verified)
+
+    def _is_on_tidb(self, fault: PlannedFault) -> bool:
+        nodes = fault.plan.get("nodes")
+        return bool(nodes) and self._tidbs.issuperset(nodes)
+
+    def _sort_of(self, fault: PlannedFault) -> tuple[str, bool]:
+        """Return its kind and layer: the kill of a TiDB does not stand for that of a store."""
+        return fault.kind, self._is_on_tidb(fault)
 
     @override
     def _reserved_ns(self, fault: PlannedFault) -> float:

@@ -119,9 +119,9 @@ def test_a_failed_stop_is_repeated():
 KILLS = [PlannedFault(n, "kill", 5 * n * SECOND, 4 * SECOND, {"on": "one", "nodes": ["kv1"]}) for n in (1, 2)]
 
 
-def kills_on_a_real_cluster(limit_s: int, recovers_after_s: float) -> list[tuple[int, str]]:
-    """When the two kills begin and end, if both clients succeed only when a step was that long ago."""
-    generator = executor_of(Schedule(tuple(KILLS), limit_s * SECOND))
+def kills_on_a_real_cluster(limit_s: int, recovers_after_s: float, faults=KILLS) -> list[tuple[int, str]]:
+    """When the faults begin and end, if both clients succeed only when a step was that long ago."""
+    generator = executor_of(Schedule(tuple(faults), limit_s * SECOND), tidbs=["tidb1"])
     free, processes = (0, 1, NEMESIS), {0: 0, 1: 1, NEMESIS: NEMESIS}
     done: list[tuple[int, str]] = []
     last = 0.0
@@ -155,6 +155,22 @@ def test_the_wait_for_the_clients_has_a_limit():
     assert kills_on_a_real_cluster(120, 1000) == [
         (30, "start-kill"), (34, "stop-kill"), (64, "start-kill"), (68, "stop-kill"),
     ]  # fmt: skip
+
+
+def pause_of_tidb(at_s):
+    return PlannedFault(3, "pause", at_s * SECOND, 2 * SECOND, {"on": "one", "nodes": ["tidb1"]})
+
+
+def test_a_fault_of_tidb_neither_waits_for_the_clients_nor_delays_those_of_the_stores():
+    done = kills_on_a_real_cluster(120, 1000, [*KILLS, pause_of_tidb(40)])
+    assert done == sorted([*kills_on_a_real_cluster(120, 1000), (40, "start-pause"), (42, "stop-pause")])
+
+
+@pytest.mark.parametrize(("at_s", "first", "then"), [(4, "pause", "kill"), (6, "kill", "pause")])
+def test_a_fault_of_tidb_and_one_at_a_majority_do_not_overlap(at_s, first, then):
+    of_all = replace(KILLS[0], plan={"on": "all", "nodes": ["pd1", "kv1"]})
+    done = kills_on_a_real_cluster(120, 0.2, sorted([of_all, pause_of_tidb(at_s)], key=lambda fault: fault.start))
+    assert [f for _, f in done] == [f"start-{first}", f"stop-{first}", f"start-{then}", f"stop-{then}"]
 
 
 def test_in_a_short_run_a_fault_starts_while_there_is_time_to_undo_it():
