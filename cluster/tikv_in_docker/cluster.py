@@ -32,6 +32,7 @@ from quorumquake.harness.config.server_settings import GLOBAL, settings_of_role
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.aio import real_time_runner
+from quorumquake.harness.system.probes import probed
 lazy from quorumquake.cluster.tidb.start import start_tidb
 
 
@@ -80,7 +81,8 @@ class DockerCluster(ClusterWithAbilities):
         for tag in later_releases:
             check_tags(options.version, tag)
         layout = ClusterLayout.of(name or new_name(), options)
-        return DockerCluster.on(Engine(), layout, "to stay" if name else "for a run", client, *later_releases)
+        engine = probed("engine", Engine)
+        return DockerCluster.on(engine, layout, "to stay" if name else "for a run", client, *later_releases)
 
     @staticmethod
     def existing(name: str, client: Library = library.DEFAULT) -> DockerCluster:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from quorumquake.harness.campaigns.trial import RunTrial, Trial
 from quorumquake.harness.config.limits import LimitOutcome
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.reports.campaigns.conclusion import Conclusion
 from quorumquake.reports.campaigns.trial import RunOutcome
 
@@ -22,8 +23,6 @@ class Part:
         why_alone: why its trials need the whole machine, even with ``--jobs``; empty if they do not.
         shows_progress: whether each trial shows its own progress, so that the suite must show none.
         has_stopped: ``judge`` sets it if no further trial may begin.
-        ends_at: the moment on the monotonic clock at which a trial that begins now is cut off. A part that has one
-            gets its trials one at a time, even in the simulation.
     """
 
     trials: Mapping[str, Trial] = frozendict()
@@ -32,7 +31,6 @@ class Part:
     why_alone = ""
     shows_progress = False
     has_stopped = False
-    ends_at = math.inf
 
     def announce(self) -> None:
         """Say what the trials will test."""
@@ -44,6 +42,11 @@ class Part:
         """Return what to carry out for a trial whose turn has come; None leaves it out, without an outcome."""
         del name
         return trial
+
+    def tries_again(self, name: str, outcome: RunOutcome) -> bool:
+        """Return whether a trial that has attempts left should get another one."""
+        del name
+        return outcome.code == ExitCode.ENVIRONMENT
 
     def judge(self, name: str, outcome: RunOutcome) -> RunOutcome:
         """Return the outcome of a trial that has just ended, after the limits that each trial must keep."""

@@ -23,6 +23,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.run.announcement import announce_broken_limits
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run
+from quorumquake.harness.system.probes import shared_probes
 from quorumquake.harness.system.slot import Slot
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.reports.campaigns.suite import SuiteResult, suite_document
@@ -54,7 +55,7 @@ class Suite:
         tested: its workloads, its cluster and its releases, in words.
         plans: the plans of some of its runs. The suite prints their notes and the faults that they lack.
         budget: the time after which no further repetition begins.
-        attempts: how often a trial may run if its environment fails.
+        attempts: how often a trial may run; see ``Part.tries_again``.
         keeps_data_once: whether only the first run that fails keeps the data of its servers.
         index: the folder with all its runs, if their common parent is another one.
     """
@@ -102,7 +103,7 @@ def run_suite(
         UsageError: ``plan`` refuses an option, or ``--jobs`` is given for runs that share a cluster.
     """
     outputs = Outputs(output_of(typed), junit, markdown)
-    with without_engine(say) if dry_run else nullcontext():
+    with without_engine(say) if dry_run else nullcontext(), shared_probes():
         suite = plan()
         slots = _slots(suite.parts, typed.get("jobs"))
         _announce(suite, has_jobs=typed.get("jobs") is not None)

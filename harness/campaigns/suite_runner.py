@@ -2,7 +2,6 @@
 
 import dataclasses
 import itertools
-import math
 from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import Executor
@@ -11,7 +10,7 @@ from pathlib import Path
 from quorumquake.harness.campaigns.loop import Counted, Source, carry_out
 from quorumquake.harness.campaigns.parts import Budget, Part, in_turn
 from quorumquake.harness.campaigns.processes import is_stopping, processes
-from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, TimedTrial, Trial, failed_outcome
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
 from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
@@ -44,7 +43,6 @@ class SuiteRunner(Source[RunOutcome]):
         self._is_simulated = all(
             isinstance(trial, RunTrial) and trial.spec.simulated for trial in self._trials.values()
         )
-        self._is_timed = any(part.ends_at < math.inf for part in parts)
         self._outcomes: dict[str, RunOutcome] = {}
         self._failures: dict[str, RunOutcome] = {}  # of the trials that wait for another attempt
         self._left_out: set[str] = set()
@@ -72,24 +70,23 @@ class SuiteRunner(Source[RunOutcome]):
         del worker
         while self._waiting:
             name = self._waiting.popleft()
-            part = self._part_of[name]
-            if trial := part.begin(name, self._trials[name]):
+            if trial := self._part_of[name].begin(name, self._trials[name]):
                 self._drawn.append(name)
                 if self._keeps_data_once and self._has_data and isinstance(trial, RunTrial):
                     trial = dataclasses.replace(trial, spec=dataclasses.replace(trial.spec, no_keep_data=True))
-                return TimedTrial(trial, part.ends_at) if part.ends_at < math.inf else trial
+                return trial
             self._left_out.add(name)
             if name in self._failures:
                 self._end(name, self._failures[name])
         return None
 
     def record(self, place: int, outcome: RunOutcome, worker: Worker | None = None) -> Counted:
-        """Record the outcome, or queue the trial again if its environment has failed and it has attempts left."""
+        """Record the outcome, or queue the trial again if it has attempts left and its part asks for one."""
         del worker
         name = self._drawn[place]
-        if outcome.code == ExitCode.ENVIRONMENT and self._drawn.count(name) < self._attempts:
+        if self._drawn.count(name) < self._attempts and self._part_of[name].tries_again(name, outcome):
             self._failures[name] = outcome
-            self._waiting.insert(0 if self._is_timed else len(self._waiting), name)  # or others would take its time
+            self._waiting.appendleft(name)
         else:
             self._end(name, outcome)
         return Counted.ENDED
@@ -134,7 +131,7 @@ class SuiteRunner(Source[RunOutcome]):
         shared = [name for name in names if self._takes_slot(name)]
         for group, slots in ((shared, self._slots), ([name for name in names if name not in shared], ())):
             self._waiting, self._drawn = deque(group), []
-            workers = workers_of(executor, slots, MANY if self._is_simulated and not self._is_timed else 1)
+            workers = workers_of(executor, slots, MANY if self._is_simulated else 1)
             carry_out(self, workers, must_stop=lambda: is_stopping() or self._has_stopped())
             for name in group:
                 if name not in (*self._outcomes, *self._left_out) and not self._has_stopped():

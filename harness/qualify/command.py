@@ -24,11 +24,12 @@ from quorumquake.harness.core.text import printable
 from quorumquake.harness.gate.command import ATTEMPTS, all_options
 from quorumquake.harness.gate.file import GateFile
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.qualify.agenda import Agenda, Start
+from quorumquake.harness.qualify.agenda import Agenda
 from quorumquake.harness.qualify.file import SHIPPED, lacking_in, read_further
 from quorumquake.harness.qualify.result import qualification
 from quorumquake.harness.qualify.steps import Planner, rows_in
 from quorumquake.harness.run.servers import with_topology_read
+from quorumquake.harness.system import machine_clock
 from quorumquake.reports.campaigns.suite import SuiteResult
 from quorumquake.reports.document.publish import try_writing, write_files
 from quorumquake.reports.qualify.result import minutes
@@ -56,7 +57,7 @@ def qualify(
         UsageError: an option or a key is wrong.
         EnvironmentFailure: this machine cannot run a required step.
     """
-    start, shared = Start.now(), read_file(config)
+    began, shared = machine_clock.monotonic(), read_file(config)
 
     def plan() -> Suite:
         with UsageError.at(file) if file else contextlib.nullcontext():
@@ -68,13 +69,12 @@ def qualify(
             folder = folder.parent / folder.readlink() if folder.is_symlink() else folder
             budget_s = DURATION.read(gate.budget or QUALIFY["budget"].default, "budget")
             steps = Planner(file or SHIPPED, gate, options | {"out": str(folder)}).steps()
-        agenda = Agenda(steps, folder, budget_s, start, resumes=resume is not None)
+        agenda = Agenda(steps, folder, budget_s, began, resumes=resume is not None)
         return _Qualification(
-            tested=tested_words(steps[0].specs),
+            tested=tested_words(agenda.main.specs),
             parts=[agenda],
-            plans=steps[0].plans,
+            plans=agenda.main.plans,
             attempts=ATTEMPTS,
-            keeps_data_once=True,
             agenda=agenda,
             topology=options.get("topology"),
             present=read_further(gate).present,

@@ -11,6 +11,7 @@ from quorumquake.harness.run.plan import Plan
 
 _LEFT_OUT: Final = re.compile(r"left out of .*: (.+)")
 _CHANGE: Final = re.compile(r"(?P<verb>changed|added)\b.*?, because (?P<why>.*?): (?P<what>.+)")
+_TOPOLOGY: Final = "your topology"
 _HARMLESS: Final = ("monitoring", "TiDB Dashboard")
 
 
@@ -34,12 +35,19 @@ def features_of(plan: Plan, topology: Deployment | None) -> Mapping[str, bool]:
     }
 
 
+def setup_notes(plan: Plan) -> list[str]:
+    """Return what a run says about its cluster, without the path of the topology."""
+    servers = plan.spec.docker
+    file = servers.topology.file if servers and servers.topology else _TOPOLOGY
+    return [note.replace(file, _TOPOLOGY) for note in notes_of([plan.cluster])]
+
+
 def differences(plan: Plan) -> list[str]:
     """Return a sentence for each way in which the cluster of this run differs from the user's files."""
     servers = plan.spec.docker
     if servers is None:
         return ["No server ran. The simulation is a model of TiKV, and has none of your settings."]
-    found = list(_changes(notes_of([plan.cluster]), servers.topology.file if servers.topology else ""))
+    found = list(_changes(setup_notes(plan)))
     if servers.topology is None:
         found.insert(0, "No topology was given, so the numbers of servers, their zones and their settings are ours.")
     elif (own := len(servers.topology.tidb_servers)) != servers.tidb:
@@ -47,15 +55,14 @@ def differences(plan: Plan) -> list[str]:
     return found
 
 
-def _changes(notes: Sequence[str], file: str) -> Iterator[str]:
+def _changes(notes: Sequence[str]) -> Iterator[str]:
     if names := [name for name in left_out(notes) if name not in _HARMLESS]:
         yield f"The test had no {listed(names, 'or')}."
     for note in notes:
-        text = note.replace(file, "your topology") if file else note
-        if change := _CHANGE.fullmatch(text):
+        if change := _CHANGE.fullmatch(note):
             if " = " in change["what"]:
                 yield f"Settings {change['verb']}, because {change['why']}: {change['what']}."
             elif change["why"] != "--version wins":
                 yield f"{upper_first(change['what'])}, because {change['why']}."
-        elif file and (note.startswith(f"{file}: ") or " changes keys of " in note):
-            yield f"{upper_first(text)}."
+        elif note.startswith(f"{_TOPOLOGY}: ") or " changes keys of " in note:
+            yield f"{upper_first(note)}."

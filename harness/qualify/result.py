@@ -1,6 +1,7 @@
 """Makes the result of a qualification from what its steps have shown."""
 
 import os
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -12,13 +13,14 @@ from quorumquake.harness.campaigns.announcements import skipped_faults
 from quorumquake.harness.campaigns.trial import CUT_OFF
 from quorumquake.harness.config.capabilities.program import ProgramOptions
 from quorumquake.harness.config.deployment import Deployment
+from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.known import KnownAnomaly, Recognition, link_label
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.guarantees.verdict import faults_in_words
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.qualify.agenda import Agenda, Done
-from quorumquake.harness.qualify.differences import differences, features_of
-from quorumquake.harness.qualify.steps import Step
+from quorumquake.harness.qualify.agenda import Agenda, Done, known_bugs_in
+from quorumquake.harness.qualify.differences import differences, features_of, setup_notes
 from quorumquake.harness.records.bug_conditions import concerns
 from quorumquake.harness.records.release_bugs import Build, KnownBug, known_bugs
 from quorumquake.harness.records.shipped import shipped_findings
@@ -40,7 +42,7 @@ _MARGIN: Final = 1.1  # of a budget that we propose
 
 def qualification(agenda: Agenda, topology: Deployment | None, present: str, lacking: Sequence[str]) -> Qualification:
     """Return the result. ``topology`` is as the user wrote it; ``lacking`` is what an edited plan does not require."""
-    plan = agenda.done[0].step.plans[0]
+    plan = agenda.main.plans[0]
     own = [done for done in agenda.done if done.step.topic != "present"]
     runs = [run for done in own for run in done.runs.values()]
     folders = _folders([done for done in own if done.step.topic != "upgrade"])
@@ -49,16 +51,17 @@ def qualification(agenda: Agenda, topology: Deployment | None, present: str, lac
     result = Qualification(
         decision="passed",
         code=ExitCode.VALID,
-        release="".join(plan.spec.releases),
+        release=_release(plan),
         present=present,
         planted=planted_bug(plan.spec.bug, plan.spec.workload_options),
-        accepted=list(dict.fromkeys(_accepted(runs))),
+        accepted=list(dict.fromkeys([*_accepted(runs), *map(_named, agenda.progress.accepted)])),
         differences=sorted([*differences(plan), *_conditions(plan, folders, checks)], key=lambda text: " = " in text),
+        setup=[*setup_notes(plan), *(f"{name}: {fact}" for name, fact in _machine(folders).items())],
         tested=_tested(plan, topology, folders),
         images=_images(_folders(agenda.done)),
         checks=checks,
         bugs=concerns([*known_bugs(_builds(plan, folders)), *_bugs_of_tidb(plan)], features_of(plan, topology)),
-        gaps=list(_gaps([done.step for done in own if done.step.is_required], present)),
+        gaps=list(_gaps(agenda.main.plans, present)),
         not_required=list(lacking),
         budget_s=agenda.budget_s,
         took_s=agenda.spent_s,
@@ -73,8 +76,15 @@ def qualification(agenda: Agenda, topology: Deployment | None, present: str, lac
     return replace(result, decision="not enough evidence", code=worst_code([ExitCode.UNKNOWN, *codes]))
 
 
+def _release(plan: Plan) -> str:
+    """Return the tested tag, and its image unless that is the published one."""
+    servers, tag = plan.spec.docker, "".join(plan.spec.releases)
+    return f"{servers.kv_image}:{tag}" if servers and servers.kv_image != SERVERS["kv-image"].default else tag
+
+
 def _folders(steps: Sequence[Done]) -> list[RunFolder]:
-    return [RunFolder(Path(run.folder)) for done in steps for run in done.runs.values() if run.effort]
+    runs = (run for done in steps for run in done.runs.values())
+    return [RunFolder(Path(run.folder)) for run in runs if run.folder and (run.effort or run.headline == CUT_OFF)]
 
 
 def _check(done: Done, agenda: Agenda) -> Check:
@@ -83,6 +93,7 @@ def _check(done: Done, agenda: Agenda) -> Check:
     promises = [row for each in done.conclusions.values() if isinstance(each, PromiseTable) for row in each.rows]
     lacks_time = done.state == NOT_TESTED and not step.why_not and not done.is_whole
     remarks = [
+        *(f"an attempt had no verdict: {printable(reason, _REASON)}" for reason in done.attempts),
         *(phrase for run in runs for phrase in run.assumed),
         *(reported_phrase(finding) for run in runs for finding in run.reported or ()),
         *(f"no time for the faults {listed(run.left_out)}" for run in runs if run.left_out),
@@ -94,9 +105,9 @@ def _check(done: Done, agenda: Agenda) -> Check:
         step.title,
         step.is_required,
         done.state,
-        reason="" if done.state == "passed" else printable(_reason(done), 2 * _REASON),
+        reason="" if done.state == "passed" else printable(_reason(done, has_stopped=agenda.has_stopped), 2 * _REASON),
         needs_s=agenda.expected_s(step) if lacks_time else 0.0,
-        through="TiDB" if any(spec.docker and spec.docker.tidb for spec in step.specs) else "",
+        through="TiDB" if step.has_tidb else "",
         operations=sum(run.effort.ok for run in runs if run.effort),
         faults=promises[0].fault_words
         if promises
@@ -114,7 +125,7 @@ def _seen_from(folder: Path, drill: DrillResult) -> DrillResult:
     return replace(drill, repeats=[replace(run, folder=path) for run, path in zip(drill.repeats, paths, strict=True)])
 
 
-def _reason(done: Done) -> str:
+def _reason(done: Done, *, has_stopped: bool) -> str:
     if done.step.why_not:
         return done.step.why_not
     runs = list(done.runs.values())
@@ -122,22 +133,25 @@ def _reason(done: Done) -> str:
     if done.is_suspicious and done.state != "failed" and worst and worst.code == ExitCode.INTERRUPTED:
         return "It was cut off after it had seen something that may be wrong; `quorumquake report` shows its run."
     if worst is None or (done.code == ExitCode.VALID and not done.is_whole):
-        return "The budget had no room for it."
+        return "The qualification ended at its first failure." if has_stopped else "The budget had no room for it."
     if worst.code == ExitCode.INTERRUPTED:
         is_cut_off = any(run.headline == CUT_OFF for run in runs)
         return "It was cut off to keep the budget." if is_cut_off else "The command was interrupted."
     known = dict.fromkeys(each.recognised.sentence for each in worst.findings if each.recognised)
     summary = printable(worst.summary, _REASON).removesuffix(".")
     head = "" if worst.headline in summary or isinstance(worst, PromiseTable) else f"{worst.headline}. "
-    is_known = worst.findings and all(each.match for each in worst.findings)
-    advice = ["With --only-new, a qualification accepts this known bug."] if is_known else []
+    advice = ["To accept what is known, continue with --resume and --only-new."] if known_bugs_in(worst) else []
     return " ".join([*known, *advice, f"{head}{summary}."])
 
 
 def _accepted(runs: Sequence[RunOutcome]) -> Iterator[str]:
     for entry in (entry for run in runs for entry in run.known if entry.covers):
-        where = f" ({entry.label})" if entry.link.startswith("http") else ""
-        yield printable(f"{entry.anomaly} until {entry.until} ({entry.label})" if entry.until else entry.text + where)
+        yield printable(f"{entry.anomaly} until {entry.until} ({entry.label})") if entry.until else _named(entry)
+
+
+def _named(bug: KnownAnomaly | Recognition) -> str:
+    title = bug.title if isinstance(bug, Recognition) else bug.text
+    return printable(f"{title} ({link_label(bug.link)})" if bug.link.startswith("http") else title)
 
 
 def _described(folder: RunFolder) -> Mapping[str, Any]:
@@ -145,27 +159,29 @@ def _described(folder: RunFolder) -> Mapping[str, Any]:
     return description if isinstance(description, Mapping) else {}
 
 
+def _machine(folders: Sequence[RunFolder]) -> Mapping[str, str]:
+    return next((found for folder in folders if (found := _described(folder).get("machine"))), {})
+
+
 def _conditions(plan: Plan, folders: Sequence[RunFolder], checks: Sequence[Check]) -> Iterator[str]:
     """Yield the differences that no topology has: the machine, the load, and what the other runs change."""
     if plan.spec.simulated:
         return
-    machine = next((found for folder in folders if (found := _described(folder).get("machine"))), {})
+    machine = _machine(folders)
     size = f" with {machine['cpus']} cores and {machine['memory']}" if machine.keys() >= {"cpus", "memory"} else ""
     delay = "" if plan.spec.zones else ", with no delay between zones"
     loads = [load_words(check.drill.repeats).get("load") for check in checks if check.drill and check.topic == "drill"]
     load = f" The drill had {loads[0]}." if loads and loads[0] else ""
     yield f"All servers shared one machine{size}{delay}, and had little data.{load}"
     direct = "Deep runs, guarantees and past bugs use no TiDB. " if plan.spec.docker and plan.spec.docker.tidb else ""
-    yield f"{direct}Deep runs and past bugs change buffers and timers, to reach rare states quickly."
+    yield f"{direct}Deep runs and past bugs have other buffers, timers and numbers of stores."
     if others := sorted({build.component for build in _builds(plan, folders) if not build.is_release}):
         yield f"The tested {listed(others)} is no release that we know, but a hotfix, a nightly or an own build."
 
 
 def _tested(plan: Plan, topology: Deployment | None, folders: Sequence[RunFolder]) -> dict[str, str]:
     facts = merged_facts(map(run_facts, folders))
-    versions = dict.fromkeys(
-        phrase for folder in folders for phrase in run_facts(folder).get("versions", "").split(", ")
-    )
+    versions = dict.fromkeys(re.split("[,;] ", facts.get("versions", "")))
     found = {"name": plan.spec.name, "note": plan.spec.note, DATE: facts.get(DATE, ""), "versions": ", ".join(versions)}
     if servers := plan.spec.docker:
         zones = len(set(servers.labels.zones.values())) if servers.labels else 0
@@ -210,11 +226,11 @@ def _bugs_of_tidb(plan: Plan) -> Iterator[KnownBug]:
                 yield KnownBug("TiDB", each.title, each.harm or "", each.link, tag in each.seen, "", each.fixed_on)
 
 
-def _gaps(required: Sequence[Step], present: str) -> Iterator[str]:
-    for phrase in skipped_faults(required[0].plans):
+def _gaps(plans: Sequence[Plan], present: str) -> Iterator[str]:
+    for phrase in skipped_faults(plans):
         yield f"Faults: {phrase}."
     if not present:
         yield "The upgrade from your present release: give --from."
-    if not ProgramOptions.read(required[0].specs[0]).verify:
+    if not ProgramOptions.read(plans[0].spec).verify:
         yield "Your own program: give --load and --verify."
     yield "Disasters, such as the loss of a majority: see the command drill."

@@ -1,5 +1,6 @@
 """The steps of a qualification, in their order. Each is a part of another suite: a gate, the guarantees, past bugs."""
 
+import dataclasses
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -15,6 +16,7 @@ from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.harness.campaigns.parts import Part
 from quorumquake.harness.campaigns.trial import RunTrial, Trial
 from quorumquake.harness.config.given_options import cluster_in
+from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.server_settings import below_tidb
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
@@ -24,7 +26,6 @@ from quorumquake.harness.drill.failures import default_rows
 from quorumquake.harness.drill.limits import DrillLimit
 from quorumquake.harness.gate.command import plan_gate
 from quorumquake.harness.gate.file import UNNAMED_FAULTS, GateFile
-from quorumquake.harness.gate.runs import LimitedRuns
 from quorumquake.harness.guarantees.command import Promises
 from quorumquake.harness.guarantees.promises import GUARANTEES
 from quorumquake.harness.past_bugs.command import SCENARIOS, PastBugs
@@ -42,8 +43,14 @@ _ROWS_IN_A_RUN: Final = 3  # each run of a drill needs a cluster and a baseline,
 _TIDBS: Final = 2  # clients need a second one to move to
 _PROGRAM_S: Final = 30.0  # for ten repeats of a program of ``fuzz``
 _OF_PAST_BUGS: Final = ("cluster", "topology", "version", "pd-image", "kv-image", "subnet", "debug-info", "out")
+_LEAST_S: Final = frozendict(run=120.0, seed=120.0, deep=180.0)  # of the load, if the user gives no time limit
 _SIMULATED_ZONES: Final = frozendict({"zones": "east,west,north", "round-trips": "2ms"})
 _FAULT_WORDS: Final = frozendict(partition="partitions", kill="kills", clock="clock skew", all="all usual faults")
+
+
+def overhead_s(*, is_simulated: bool, has_tidb: bool = False) -> float:
+    """Return what a run takes besides its load, on two cores: to start and remove a cluster, to check and report."""
+    return 15.0 if is_simulated else 100.0 if has_tidb else 70.0
 
 
 @dataclass
@@ -69,6 +76,16 @@ class Step:
     def specs(self) -> list[RunSpec]:
         """The specs of its runs."""
         return [trial.spec for trial in self.part.all_trials().values() if isinstance(trial, RunTrial)]
+
+    @property
+    def has_tidb(self) -> bool:
+        """Whether its clients use SQL."""
+        return any(spec.docker and spec.docker.tidb for spec in self.specs)
+
+    @property
+    def overhead_s(self) -> float:
+        """The usual overhead of each of its runs."""
+        return overhead_s(is_simulated=any(spec.simulated for spec in self.specs), has_tidb=self.has_tidb)
 
     def own_s(self, trial: Trial) -> float:
         """Return how long one of its trials lasts at least, without starting a cluster and checking the history."""
@@ -101,9 +118,9 @@ class Planner:
     def steps(self) -> list[Step]:
         """Return the required steps, then the other topics in turn, and at last more seeds."""
         gate, further = self._gate, self._further
-        required = [step for seed in self._seeds for step in self._runs("run", gate.workloads, seed)]
+        required = list(map(self._deep, further.deep))  # they find most bugs, so a bad release fails soon
+        required += [step for seed in self._seeds for step in self._runs("run", gate.workloads, seed)]
         required += [self._drill("drill", "drill", gate.drill)] if gate.drill is not None else []
-        required += map(self._deep, further.deep)
         optional = []
         if old := further.present:
             releases = {"version": old, "upgrade-to": required[0].specs[0].releases[0]}
@@ -134,6 +151,16 @@ class Planner:
         suite = plan_gate(self._path, replace(self._gate, **keys), options, {})
         return suite.parts[-1], list(suite.plans)
 
+    def _lengthened(self, step: Step) -> Step:
+        """Give the runs of a step more than the usual minute. Unlike ``--time-limit``, this still lets them go on."""
+        if not self._is_simulated and "time-limit" not in self._options:
+            least_s = _LEAST_S.get(step.topic, 0.0)
+            step.part.repetitions = [
+                {name: dataclasses.replace(spec, time_limit_s=max(spec.time_limit_s, least_s)) for name, spec in runs}
+                for runs in (specs.items() for specs in step.part.repetitions)
+            ]
+        return step
+
     def _runs(self, topic: Topic, workloads: Sequence[str], seed: int) -> list[Step]:
         keys: dict[str, Any] = {"workloads": workloads, "seeds": str(seed), "drill": None}
         keys |= {} if topic == "run" else {"require": []}
@@ -142,15 +169,14 @@ class Planner:
         nemeses: Sequence[str] = keys.get("nemesis", self._gate.nemesis)
         faults = dict.fromkeys(_FAULT_WORDS.get(name, name) for names in nemeses for name in names.split(","))
         title = f"{_promise_of(workloads)} under {listed(list(faults))}"
-        return [Step(topic, f"{listed(workloads)}, seed {seed}", title, part, plans)]
+        return [self._lengthened(Step(topic, f"{listed(workloads)}, seed {seed}", title, part, plans))]
 
     def _deep(self, workload: str) -> Step:
         keys = {"nemesis": UNNAMED_FAULTS, "seeds": str(self._seeds[0]), "drill": None, "limits": [], "require": []}
-        part, plans = self._planned(self._direct() | {"deep": True}, workloads=[workload], **keys)
-        assert isinstance(part, LimitedRuns)
+        part, plans = self._planned(self._direct() | {"deep": True, "rate": AUTO}, workloads=[workload], **keys)
         part.repetitions = [dict(list(specs.items())[:1]) for specs in part.repetitions]  # a deep gate adds a workload
         title = f"{_promise_of([workload])} in a deep run, with compactions and garbage collection"
-        return Step("deep", f"deep {workload}", title, part, plans[:1])
+        return self._lengthened(Step("deep", f"deep {workload}", title, part, plans[:1]))
 
     def _table(self, rows: Sequence[str]) -> dict[str, Any]:
         """Return the table ``[drill]`` for other rows than the required ones, with the limits that concern them."""
@@ -205,7 +231,8 @@ class Planner:
     def _past_bugs(self) -> Iterator[Step]:
         known = sorted(file.stem for file in SCENARIOS.glob("*.*"))
         require_names("past bug", self._further.past_bugs, [ALL, *known], "[qualify]: ")
-        options = {name: self._options[name] for name in _OF_PAST_BUGS if name in self._options}
+        options = {name: self._options[name] for name in (*_OF_PAST_BUGS, "known", "only-new") if name in self._options}
+        options["seed"] = self._seeds[0]  # or --resume would find other options
 
         def planned(name: str, title: str) -> list[Step]:
             if self._is_simulated:

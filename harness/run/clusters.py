@@ -46,6 +46,7 @@ from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.dry_run import dry_run, is_dry_run, say_assumed
+from quorumquake.harness.system.probes import probed
 from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.tested_system import SystemUnderTest, system_of
 from quorumquake.nemesis.name_hints import require_nemeses
@@ -161,7 +162,7 @@ def without_engine(say: Callable[[str], None]) -> contextlib.AbstractContextMana
 def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) -> Cluster:
     def new(servers: DockerOptions) -> in_docker.DockerCluster:
         servers = dataclasses.replace(servers, subnet=current_slot().own_subnet(servers.subnet))
-        if is_dry_run() and not in_docker.engine_answers():
+        if is_dry_run() and not probed("engine answers", in_docker.engine_answers):
             say_assumed(ASSUMED)
             return AssumedDockerCluster(servers, options.used_library, options.releases[1:])
         return in_docker.DockerCluster.new(servers, "", options.used_library, options.releases[1:])

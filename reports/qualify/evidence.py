@@ -11,6 +11,7 @@ from quorumquake.harness.records.bug_conditions import Concern
 from quorumquake.reports.document.model import (
     Block,
     Bullets,
+    Code,
     Fact,
     Level,
     Paragraph,
@@ -27,6 +28,7 @@ from quorumquake.reports.qualify.result import Check, Qualification, minutes
 from quorumquake.reports.words.release_bugs import method_words
 
 BUGS: Final = "known-bugs"
+CLUSTER: Final = "cluster"
 
 
 def anchor_of(check: Check) -> str:
@@ -63,7 +65,19 @@ def evidence(result: Qualification) -> Iterator[Section]:
             blocks, gist = list(_details(check)), f"{check.state}: {check.title}"
             yield Section(check.name, blocks, anchor=anchor_of(check), gist=gist, fold="closed", level=Level.PAGE)
     digests = [Fact(image, Text(digest, is_code=True)) for image, own in result.images.items() for digest in own]
-    yield Section("Images", digests, anchor="images", gist="their IDs in Docker", fold="closed", level=Level.PAGE)
+    blocks = [
+        Code("\n".join(result.setup).splitlines()),
+        *digests,
+        Paragraph("The report of each run has all its settings."),
+    ]
+    yield Section(
+        "The tested cluster",
+        blocks,
+        anchor=CLUSTER,
+        gist="its settings, its machine and its images",
+        fold="closed",
+        level=Level.PAGE,
+    )
 
 
 def _row(check: Check) -> Row:

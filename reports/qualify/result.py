@@ -55,6 +55,7 @@ class Qualification(msgspec.Struct, frozen=True, kw_only=True):
         planted: the value of ``--bug``.
         accepted: the known bugs that runs have met, and that ``--only-new`` or ``--known`` has accepted.
         differences: a sentence for each way in which the test differs from the user's cluster.
+        setup: the evidence for them: what the runs say about their cluster and their machine.
         tested: the date, the releases, the cluster and so on, by their names.
         images: each image with the digests of its configuration, which ``docker images`` shows as its ID.
         bugs: the known bugs of the release.
@@ -71,6 +72,7 @@ class Qualification(msgspec.Struct, frozen=True, kw_only=True):
     planted: str = ""
     accepted: list[str] = []
     differences: list[str] = []
+    setup: list[str] = []
     tested: dict[str, str] = {}
     images: dict[str, list[str]] = {}
     checks: list[Check] = []

@@ -23,7 +23,7 @@ from quorumquake.reports.document.model import (
     facts,
 )
 from quorumquake.reports.qualify.costs import costs, further_costs, joined
-from quorumquake.reports.qualify.evidence import BUGS, anchor_of, evidence
+from quorumquake.reports.qualify.evidence import BUGS, CLUSTER, anchor_of, evidence
 from quorumquake.reports.qualify.result import NOT_TESTED, Check, Qualification, minutes
 
 _REASONS: Final = 3  # on the first page
@@ -43,10 +43,12 @@ _TOPICS: Final = frozendict({
 def qualification_document(result: Qualification, page: str) -> Document:
     """Return the document. It has no path but ``page``, which only the screen shows, and no command of the user."""
     signature = Signature([] if result.is_simulated else [f"Deploy {result.release}", "Do not deploy"])
+    details = Text("details", link=f"#{CLUSTER}", is_aside=True, level=Level.PAGE)
+    differences = Bullets([[text, details] for text in result.differences])
     blocks = [
         Paragraph(_lead(result), lines=5),
         *_reasons(result),
-        Section("How the test differs from your cluster", [Bullets(result.differences)], level=Level.SUMMARY),
+        Section("How the test differs from your cluster", [differences], level=Level.SUMMARY),
         Section("What was tested", list(_tested(result))),
         Section(f"What a failure costs{' in the simulation' if result.is_simulated else ''}", costs(result)),
         Section("Known bugs that concern you", list(_bugs(result.bugs)), level=Level.SUMMARY),
@@ -106,7 +108,8 @@ def _linked(check: Check, text: str) -> Text:
 
 
 def _reasons(result: Qualification) -> Iterator[Note]:
-    groups = list(group_by(result.deciding, lambda check: (check.state, check.reason)).values())
+    deciding = [check for check in result.deciding if result.decision != "failed" or check.state != NOT_TESTED]
+    groups = list(group_by(deciding, lambda check: (check.state, check.reason)).values())
     for first, *others in groups[:_REASONS]:
         is_bad = first.state != NOT_TESTED
         subject = (
@@ -129,7 +132,7 @@ def _tested(result: Qualification) -> Iterator[Block]:
     when = "; ".join(filter(None, (result.tested.get("date"), took)))
     yield from facts({**result.tested, "date": when}, Level.SUMMARY)
     images = [f"{image} {', '.join(each[:_DIGEST] for each in digests)}" for image, digests in result.images.items()]
-    yield Fact("images", Text("; ".join(images), link="#images"), level=Level.SUMMARY)
+    yield Fact("images", Text("; ".join(images), link=f"#{CLUSTER}"), level=Level.SUMMARY)
     passed = [check for check in result.checks if check.state == "passed"]
     for check in passed:
         if check.topic in ("run", "deep", "workload"):

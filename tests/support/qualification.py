@@ -9,6 +9,7 @@ from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.fuzz.trial import ProgramTrial
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.past_bugs.command import PastBugs
 from quorumquake.harness.system.cut_off import current_cut_off
 from quorumquake.reports.campaigns.trial import Effort, RunOutcome
 from tests.support.inline_executor import Inline
@@ -32,6 +33,7 @@ class Machine:
         self.changes = lambda _spec, _results: None
         patch.setattr(PROCESSES, Inline)
         patch.setattr(RunTrial, "carry_out", lambda trial: self._run(trial.spec))
+        patch.setattr(PastBugs, "judge", lambda _self, _name, outcome: outcome)  # it would read the history
         patch.setattr(ProgramTrial, "carry_out", lambda _: RunOutcome(ExitCode.ENVIRONMENT, "", "Failed", "no engine"))
 
     def _run(self, spec):

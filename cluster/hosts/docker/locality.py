@@ -25,6 +25,7 @@ from quorumquake.cluster.linux.process import status_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.harness.system.memory import amount
+from quorumquake.harness.system.probes import probed
 
 NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")
 
@@ -79,7 +80,7 @@ def limits_of_containers(engine: Engine) -> MachineLimits:
     Raises:
         EnvironmentFailure: the engine does not answer.
     """
-    open_files = None if is_dry_run() else _open_files_of_containers(engine)
+    open_files = None if is_dry_run() else probed("open files", lambda: _open_files_of_containers(engine))
     free = None
     size = 0
     with contextlib.suppress(OSError):

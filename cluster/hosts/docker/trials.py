@@ -18,6 +18,7 @@ from quorumquake.cluster.linux.network_tools import TryCommands
 from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.dry_run import is_dry_run, say_assumed
+from quorumquake.harness.system.probes import probed
 
 _ASSUMED: Final = (
     "a dry run starts no container, so this plan assumes that helper containers can inject their faults; if the engine "
@@ -32,7 +33,8 @@ def network_trial(engine: Engine | None, *, is_local: bool) -> TryCommands | Non
     if is_dry_run() and not (is_local and is_privileged()):
         say_assumed(_ASSUMED)
         return None
-    return partial(helper.try_commands if is_local else remote.try_commands, engine)
+    trial = helper.try_commands if is_local else remote.try_commands
+    return lambda commands: probed(tuple(map(tuple, commands)), partial(trial, engine, commands))
 
 
 def tracer_for(engine: Engine, container_of: Callable[[str], str] = str) -> Tracer:

@@ -26,6 +26,7 @@ from quorumquake.cluster.linux.clock.vdso import (
 from quorumquake.cluster.linux.process import is_frozen
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.system.probes import probed
 from quorumquake.harness.system.system_files import system_text
 
 _RATE_S: Final = 0.1  # between the two readings that show a rate
@@ -67,7 +68,7 @@ class ProcessClocks:
         if self._capability is None:
             try:
                 if not (reason := why_no_clocks()):
-                    self.tracer.try_out()
+                    probed(type(self.tracer), self.tracer.try_out)
             except (EnvironmentFailure, OSError) as error:
                 reason = str(error)
             self._capability = Capability.unless(reason)

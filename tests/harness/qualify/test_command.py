@@ -3,6 +3,7 @@
 import json
 import re
 import tomllib
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -80,8 +81,8 @@ def test_the_dry_run_has_the_core_first_and_keeps_the_lease_of_the_user(call):
     code, out, err = call("qualify", *TOPOLOGY, *words, "--dry-run")
     steps = json.loads(out)
     assert code == ExitCode.VALID
-    assert [step["topic"] for step in steps if step["is_required"]] == ["run", "drill", "deep", "upgrade"]
-    assert all(row in steps[1]["name"] for row in ("store-dies", "pd-dies", "zone-lost", "pd-cut-off"))
+    assert [step["topic"] for step in steps if step["is_required"]] == ["deep", "run", "drill", "upgrade"]
+    assert all(row in steps[2]["name"] for row in ("store-dies", "pd-dies", "zone-lost", "pd-cut-off"))
     assert {"present", "guarantee", "rows", "past bug", "seed"} <= {step["topic"] for step in steps[4:]}
     assert [step["why_not"] for step in steps if step["name"].startswith("schema")] == [""]
     assert 30 * 60 < sum(step["seconds"] for step in steps if step["fits"]) < 40 * 60
@@ -97,9 +98,9 @@ def test_a_release_passes_with_a_page_whose_links_lead_somewhere(gate, machine):
     runs = [(spec.workload, spec.docker.tidb, spec.releases) for spec in machine.specs[:5]]
     new, old = ("v8.5.8",), ("v8.5.4",)
     assert runs == [
+        ("bank", 0, new),
         ("bank", 2, new),
         ("payments", 2, new),
-        ("bank", 0, new),
         ("payments", 2, old + new),
         ("payments", 2, old),
     ]
@@ -125,7 +126,7 @@ def test_the_differences_from_the_topology_come_first(gate, machine):
     assert "stale old value" in first_page()
 
 
-@pytest.mark.parametrize(("minutes", "slowness"), [(5, 1), (14, 1), (14, 3), (20, 1.5), (60, 30)])
+@pytest.mark.parametrize(("minutes", "slowness"), [(5, 1), (16, 1), (16, 3), (24, 1.5), (60, 30)])
 def test_the_budget_is_kept_on_any_machine_and_the_result_says_what_ran(gate, machine, minutes, slowness):
     usual = machine.seconds
     machine.seconds = lambda spec: slowness * usual(spec)
@@ -142,6 +143,7 @@ def test_the_budget_is_kept_on_any_machine_and_the_result_says_what_ran(gate, ma
 
 def test_a_resumed_qualification_repeats_only_what_has_no_verdict(gate, machine):
     machine.changes = lambda spec, _: {"code": ExitCode.INTERRUPTED} if spec.drill else None
+    gate = partial(gate, **{"past-bugs": '["tikv-12046"]'})  # a scenario without a seed
     assert gate()[0] == ExitCode.INTERRUPTED
     machine.changes, machine.specs = lambda *_: None, []
     assert gate("--resume", str(LATEST))[0] == ExitCode.VALID
@@ -155,9 +157,9 @@ def test_a_resumed_qualification_repeats_only_what_has_no_verdict(gate, machine)
 
 def test_resuming_neither_forgets_a_failure_nor_mixes_two_releases(gate, machine):
     machine.changes = lambda spec, _: LOST if spec.workload == "withdraw" else None
-    assert gate()[0] == ExitCode.ANOMALY
+    assert (gate()[0], machine.specs[-1].workload, states()["seed"]) == (ExitCode.ANOMALY, "withdraw", "not tested")
     machine.changes = lambda *_: None
-    assert gate("--resume", str(LATEST))[0] == ExitCode.ANOMALY
+    assert (gate("--resume", str(LATEST), "--only-new")[0], states()["seed"]) == (ExitCode.ANOMALY, "passed")
     assert "3 transfers were lost" in first_page()
     code, _, err = gate("--resume", str(LATEST), options=(*TOPOLOGY[:3], "v8.5.7"))
     assert (code, "other options" in err) == (ExitCode.USAGE, True)
@@ -174,6 +176,7 @@ def test_an_anomaly_counts_even_if_the_budget_cuts_its_run_off(gate, machine):
     ("workload", "fields", "expected"),
     [
         ("withdraw", {"shortfall": True}, (ExitCode.VALID, "not tested")),
+        ("withdraw", {"checker": "scenario"}, (ExitCode.VALID, "not tested")),
         ("withdraw", {}, (ExitCode.UNKNOWN, "unknown")),
         ("bank", {"shortfall": True}, (ExitCode.UNKNOWN, "passed")),
     ],
@@ -181,6 +184,13 @@ def test_an_anomaly_counts_even_if_the_budget_cuts_its_run_off(gate, machine):
 def test_only_a_further_run_that_did_too_little_is_forgiven(gate, machine, workload, fields, expected):
     machine.changes = lambda spec, results: doubt(results, **fields) if spec.workload == workload else None
     assert (gate()[0], states()["guarantee"]) == expected
+
+
+@pytest.mark.parametrize(("fields", "runs", "code"), [({"shortfall": True}, 2, 0), ({}, 1, 3)])
+def test_a_required_run_is_repeated_at_once_unless_it_saw_something(gate, machine, fields, runs, code):
+    machine.changes = lambda _, results: None if machine.specs[1:] else doubt(results, **fields)
+    assert gate()[0] == code
+    assert [spec.deep for spec in machine.specs[: runs + 1]] == [True] * runs + [False]
 
 
 def test_the_present_release_decides_nothing_and_a_broken_limit_does(gate, machine):
@@ -199,6 +209,10 @@ def test_a_known_bug_is_named_when_it_fails_and_when_it_is_accepted(gate, machin
     machine.changes = lambda spec, _: (accepted if spec.only_new else found) if spec.deep else None
     assert gate()[0] == ExitCode.ANOMALY
     assert all(words in first_page().partition("differs")[0] for words in ("known bug", match.title, "--only-new"))
+    machine.changes, changes = lambda *_: None, machine.changes  # the next attempt does not meet the bug
+    code, out, _ = gate("--only-new", "--resume", str(LATEST))
+    assert (code, "1 accepted bug" in out) == (ExitCode.VALID, True)
+    machine.changes = changes
     code, out, _ = gate("--only-new")
     assert (code, "1 accepted bug" in out) == (ExitCode.VALID, True)
     assert match.title in first_page().partition("differs")[0]
@@ -208,7 +222,7 @@ def test_the_files_have_no_command_of_the_user(gate, machine):
     said = "your --verify command (./check --password hunter2) failed"
     machine.changes = lambda spec, _: {**LOST, "summary": said} if spec.verify else None
     assert gate("--verify", "./check --password hunter2")[0] == ExitCode.ANOMALY
-    assert [bool(spec.verify) for spec in machine.specs[:3]] == [True, True, False]
+    assert [bool(spec.verify) for spec in machine.specs[:3]] == [False, True]
     assert "--verify" in first_page()
     assert not [file for file in LATEST.glob("*.*") if "hunter2" in file.read_text()]
 
