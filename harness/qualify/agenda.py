@@ -109,7 +109,8 @@ class Agenda(Part):
             _name(done.step, name): (done, name) for done in self.done for name in done.step.part.all_trials()
         }
         self._digests = {name: _digest(self._trial(name)) for name in self._places}
-        self._paces: list[float] = []  # the overhead of each run, as a multiple of the usual one
+        # The overhead of each run as a multiple of the usual one, by whether it was a drill.
+        self._paces: dict[bool, list[float]] = {False: [], True: []}
         self.progress = self._read_progress() if resumes else _Progress()
         self._earlier_s = self.progress.spent_s
 
@@ -122,12 +123,13 @@ class Agenda(Part):
     def ending_s(self) -> float:
         """The time that is kept for a run that is cut off, and for the page."""
         usual_s = overhead_s(is_simulated=self.main.specs[0].simulated)
-        return max(usual_s, min(usual_s * max(self._paces, default=1), _ENDING_SHARE * self.budget_s))
+        return max(usual_s, min(usual_s * max(self._paces[False], default=1), _ENDING_SHARE * self.budget_s))
 
     def expected_s(self, step: Step) -> float:
         """Return how long the unfinished runs of a step would take at the pace of this machine."""
         left = [trial for name, trial in step.part.all_trials().items() if _name(step, name) not in self.progress.runs]
-        return sum(step.own_s(trial) + step.overhead_s * statistics.fmean(self._paces or [1]) for trial in left)
+        pace = statistics.fmean(self._paces[step.is_drill] or [1])
+        return sum(step.own_s(trial) + pace * step.overhead_s for trial in left)
 
     @override
     def open(self) -> None:
@@ -186,7 +188,8 @@ class Agenda(Part):
         done, own = self._places[name]
         part = done.step.part
         if outcome.folder and outcome.code != ExitCode.INTERRUPTED:
-            self._paces.append(max(0.0, outcome.took_s - done.step.own_s(self._trial(name))) / done.step.overhead_s)
+            extra_s = max(0.0, outcome.took_s - done.step.own_s(self._trial(name)))
+            self._paces[done.step.is_drill].append(extra_s / done.step.overhead_s)
         done.runs[own] = part.judge(own, outcome)
         done.is_suspicious |= is_suspicious
         if done.runs.keys() == part.all_trials().keys() and any(run.folder for run in done.runs.values()):

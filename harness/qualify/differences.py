@@ -2,11 +2,13 @@
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.core.text import count, listed, upper_first
+from quorumquake.harness.qualify.steps import KEPT_LEASE
 from quorumquake.harness.run.plan import Plan
 
 _LEFT_OUT: Final = re.compile(r"left out of .*: (.+)")
@@ -48,6 +50,9 @@ def differences(plan: Plan) -> list[str]:
     if servers is None:
         return ["No server ran. The simulation is a model of TiKV, and has none of your settings."]
     found = list(_changes(setup_notes(plan)))
+    files = [Path(file).name for file in (servers.kv_config, servers.pd_config) if file]
+    if given := [*files, *(setting for setting in servers.set if setting != KEPT_LEASE)]:
+        found.append(f"The test also had these settings: {', '.join(given)}.")
     if servers.topology is None:
         found.insert(0, "No topology was given, so the numbers of servers, their zones and their settings are ours.")
     elif (own := len(servers.topology.tidb_servers)) != servers.tidb:

@@ -38,6 +38,7 @@ from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.qualify.result import Topic
 from quorumquake.workloads.parts.registry import workload_class
 
+KEPT_LEASE: Final = f'tikv.{leases.LEASE}="{leases.USUAL_LEASE}"'
 _UPGRADE: Final = "upgrade"
 _ROWS_IN_A_RUN: Final = 3  # each run of a drill needs a cluster and a baseline, but a long one may not fit the budget
 _TIDBS: Final = 2  # clients need a second one to move to
@@ -76,6 +77,11 @@ class Step:
     def specs(self) -> list[RunSpec]:
         """The specs of its runs."""
         return [trial.spec for trial in self.part.all_trials().values() if isinstance(trial, RunTrial)]
+
+    @property
+    def is_drill(self) -> bool:
+        """Whether it measures failures. Its waits for the cluster may then take much longer than planned."""
+        return bool(rows_in(self.plans))
 
     @property
     def has_tidb(self) -> bool:
@@ -165,7 +171,8 @@ class Planner:
         keys: dict[str, Any] = {"workloads": workloads, "seeds": str(seed), "drill": None}
         keys |= {} if topic == "run" else {"require": []}
         keys |= {"nemesis": UNNAMED_FAULTS, "limits": []} if topic == "workload" else {}
-        part, plans = self._planned(self._with_lease(self._options), **keys)
+        options = {name: value for name, value in self._options.items() if name != "payments" or name in workloads}
+        part, plans = self._planned(self._with_lease(options), **keys)
         nemeses: Sequence[str] = keys.get("nemesis", self._gate.nemesis)
         faults = dict.fromkeys(_FAULT_WORDS.get(name, name) for names in nemeses for name in names.split(","))
         title = f"{_promise_of(workloads)} under {listed(list(faults))}"
@@ -272,4 +279,4 @@ def _own_lease(options: Mapping[str, Any]) -> tuple[str, ...]:
     A run never changes a lease that it was given. It leaves the drift out instead, and says so.
     """
     setup = ClusterSetup(servers_of(options, {}), RunNeeds(drift=True))
-    return (f'tikv.{leases.LEASE}="{leases.USUAL_LEASE}"',) if setup.why_added(leases.LEASE) else ()
+    return (KEPT_LEASE,) if setup.why_added(leases.LEASE) else ()
