@@ -378,7 +378,7 @@ _OF_PROGRAMS: Final = frozendict({
     "wrong-raw-answer": Description("fuzz", "Wrong answer of RawKV",
         "A raw call of the only client did not return what that client had written."),
     "change": Description("fuzz", "Change between two builds",
-        "Two builds repeatedly gave different answers to the same requests, and both kept the promises.",
+        "Two builds repeatedly gave different answers to the same requests, and both kept TiKV's guarantees.",
         fails_with="changes"),
 })  # fmt: skip
 _OF_DRIVERS: Final = frozendict({
@@ -421,7 +421,7 @@ _OF_CLUSTER: Final = frozendict({
         "An idle store keeps a replica that its region has removed, or the data of a destroyed one.",
         fails_with="leaks", timed=True),
     "lost-in-sync": Description("disaster", "Loss in the state sync",
-        "DR Auto-Sync promised to lose nothing, and a transfer did not survive the loss of the first site whole."),
+        "DR Auto-Sync guaranteed no loss, and a transfer did not survive the loss of the first site whole."),
     "wrong-recovery-point": Description("disaster", "Wrong recovery point",
         "After a flashback or a restore, the bank is not its history up to that timestamp."),
     "acknowledged-without-second-site": Description("disaster", "Acknowledged without the second site",

@@ -26,7 +26,7 @@ _WHY: Final = (
     "An application loses data in the same way: it must read back its commits, or use a client that reports the error."
 )
 UNEXPLAINED: Final = (
-    "No known defect of the client library explains this. So a promise is broken: the application received an "
+    "No known defect of the client library explains this. So a guarantee is broken: the application received an "
     "acknowledgement for a commit that is incomplete."
 )
 

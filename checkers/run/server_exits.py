@@ -69,7 +69,7 @@ class ServerExits:
         down = others or doubted or any(crash.restarted is None for crash in crashes)  # it could not crash again
         notes = [_describe(end) for end in (*crashes, *unreadable)]
         notes += [_describe(end, "" if end in expected else _unexpected(end)) for end in others]
-        notes += [_describe(panic, ", after a fault that TiKV does not promise to survive") for panic in excused]
+        notes += [_describe(panic, ", after a fault that TiKV need not survive") for panic in excused]
         notes += [f"{end.describe()}, without naming the damage of its files" for end in doubted]
         notes += [_describe(end) for end in expected if end not in others and not damage.excuses(end)]
         notes += [f"{end.describe()} because of its damaged files" for end in exits if damage.excuses(end)]

@@ -146,7 +146,7 @@ def claims_of(server: str) -> dict[str, LevelClaim]:
     rows = [row for row in CLAIMS if row.product == product_of(server) and (row.since <= version or not version)]
     if not rows:
         oldest = (f"{row.product} {'.'.join(map(str, row.since))}" for row in CLAIMS if row.level == READ_COMMITTED)
-        raise UsageError(f"quorumquake does not know what {server!r} promises; it needs {', '.join(oldest)} or newer")
+        raise UsageError(f"quorumquake does not know what {server!r} guarantees; it needs {', '.join(oldest)} or newer")
     if server != _resembled(server) or not version:
         rows = [row._replace(promise=f"Assumed, as for {row.product}: {row.promise}", assumed=True) for row in rows]
     return {row.level: row for row in rows}

@@ -187,7 +187,7 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
 @takes_with_file(
     run_options(*VARIED),
     {name: RUN[name].with_default("drawn for each run") for name in DRAWN_IN_SIMULATION},
-    {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV promises to survive")},
+    {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV must survive")},
     {"cluster": replace(RUN["cluster"], type=choice(SIMULATED, NEW_IN_DOCKER), help="The cluster to search on.")},
     {name: replace(option, needs=DOCKER) for name, option in ONLY_IN_ROUNDS.items()},
     {name: replace(ONLY_IN_ROUNDS[name], needs=DOCKER).with_default("drawn") for name in ("kv", "value-size")},
@@ -386,7 +386,7 @@ def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
 
     URL is postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE. The test writes only to the tables
     quorumquake_kv and quorumquake_predicates, which it creates. The exit code is 1 if a level gives less than it
-    promises.
+    guarantees.
     """
     return isolation_command.survey_levels(url, typed)
 

@@ -71,7 +71,7 @@ class BrokenRule(msgspec.Struct, frozen=True):
     def doubts(self) -> list[str]:
         """Return a sentence for each reason why this may be no new defect of TiKV."""
         reasons = {
-            "The faults exceeded what TiKV promises to survive, so this may be no defect.": self.exceeds_assumptions,
+            "The faults exceeded what TiKV must survive, so this may be no defect.": self.exceeds_assumptions,
             "This can also be a mistake of the client library.": self.may_be_of_library,
             "A gap in the record may hide a known cause.": self.in_gaps == self.count,
         }

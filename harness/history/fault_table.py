@@ -118,7 +118,7 @@ TABLE: Final = (
             "dead": "The zone of {nodes} was down {when}",
         }),
     ], is_explored=False),  # only a search with a topology has zones
-    NemesisRow("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", [
+    NemesisRow("clock-beyond", "monotonic clocks step back: more than TiKV must survive", [
         KindRow("clock-step", "clock_faults", _STEPPED, beyond_assumptions=True),
     ]),
     NemesisRow("stale-lease", "a leader is cut off, and then its monotonic clock goes back", [
@@ -173,7 +173,7 @@ TABLE: Final = (
         KindRow("table-damage", "damage_faults", "{nodes} had damaged tables {when}", is_grave=True, disk="damages"),
         KindRow("torn-write", "damage_faults", "{nodes} had a torn write {when}", is_grave=True, disk="damages"),
     ], outage_s=30, weight=2),
-    NemesisRow("damage-beyond", "the same for synced logs and manifests: more than TiKV promises to survive", [
+    NemesisRow("damage-beyond", "the same for synced logs and manifests: more than TiKV must survive", [
         KindRow("log-damage", "damage_faults", "{nodes} had a damaged log {when}",
                 is_grave=True, disk="damages", beyond_assumptions=True),
         KindRow("manifest-damage", "damage_faults", "{nodes} had a damaged manifest {when}",

@@ -83,7 +83,7 @@ def _why_not_by_default(kind: str, nemesis: str, options: RunOptions) -> str:
     if options.uses_raw and not row.fits_raw:
         return "it does not suit the workload raw"
     if FAULTS[kind].beyond_assumptions:
-        return "it is more than TiKV promises to survive"
+        return "it is more than TiKV must survive"
     missing = [setup for setup in row.setup if setup not in _HARMLESS_SETUPS and kind not in WITHOUT_SETUP]
     return f"it needs {missing[0].value}" if missing else ""
 

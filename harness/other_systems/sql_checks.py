@@ -52,7 +52,7 @@ def amend_results(spec: RunSpec, results: Results, case: CheckCase) -> Results:
     if spec.reader:
         verdicts.append(reader_verdict(case.history))
     if level_claim(spec.server, spec.isolation).assumed:
-        results.warnings.append(f"this is {spec.server}; no source says what it promises, so its claim is assumed")
+        results.warnings.append(f"this is {spec.server}; no source says what it guarantees, so its claim is assumed")
         _doubt(spec.server, "" if case.context.models else case.context.claim, verdicts)
     results.warnings += ignored_parameters(spec.cluster, spec.reader)
     return results
@@ -73,7 +73,7 @@ def _doubt(server: str, claim: str, verdicts: Sequence[Verdict]) -> None:
     for verdict in verdicts:
         if verdict.valid is False and verdict.models.get(claim) is False:
             verdict.valid = "unknown"
-            verdict.note = f"no source says that {server} promises {claim}; to require it, add --model {claim}"
+            verdict.note = f"no source says that {server} guarantees {claim}; to require it, add --model {claim}"
 
 
 def _missing_locks(spec: RunSpec, workload: Workload) -> list[str]:

@@ -49,7 +49,7 @@ class SchemaEpisodes(RecordedCheck, LimitsSafePoint):
     def refuse(self, workload: Workload) -> None:
         del workload
         if len(self.spec.releases) > 1:
-            raise UsageError("TiDB promises nothing for a schema change during an upgrade: omit --upgrade-to")
+            raise UsageError("TiDB guarantees nothing for a schema change during an upgrade: omit --upgrade-to")
 
     # The run.
 

@@ -60,7 +60,7 @@ class LockstepSearches(msgspec.Struct):
         """What is worse in B, in words."""
         failing = [finding for finding in self.findings if finding.is_worse]
         broken = sum(bool(finding.broken_by) for finding in failing)
-        numbers = {"broken promise": broken, "change": len(failing) - broken}
+        numbers = {"broken guarantee": broken, "change": len(failing) - broken}
         return [f"{count(number, noun)} in lockstep" for noun, number in numbers.items() if number]
 
 

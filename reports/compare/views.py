@@ -205,14 +205,14 @@ def _run_row(run: ComparedRun, folder: Path) -> Row:
 
 def _lockstep_words(searches: LockstepSearches) -> str:
     changes = sum(not finding.broken_by for finding in searches.findings)
-    found = {"change": changes, "broken promise": len(searches.findings) - changes}
+    found = {"change": changes, "broken guarantee": len(searches.findings) - changes}
     shown = listed([count(number, noun) for noun, number in found.items() if number]) or "no change"
     return f"A and B got the same single requests in {count(searches.programs, 'program')}, which showed {shown}."
 
 
 def _standing(finding: LockstepFinding) -> str:
     """Say whether a finding breaks a promise, and whether it counts."""
-    promise = f"breaks a promise in {finding.broken_by}" if finding.broken_by else "breaks no promise"
+    promise = f"breaks a guarantee in {finding.broken_by}" if finding.broken_by else "breaks no guarantee"
     return f"{promise}; {'accepted' if finding.accepted else 'B is worse' if finding.is_worse else 'only reported'}"
 
 

@@ -248,7 +248,7 @@ class FuzzResult(msgspec.Struct):
         is_unstable = self.unstable > MOST_UNSTABLE * self.drawn
         ends = (  # the worst first
             (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
-            (anomalies, ExitCode.ANOMALY, f"Anomaly found: {count(anomalies, 'program')} broke a promise"),
+            (anomalies, ExitCode.ANOMALY, f"Anomaly found: {count(anomalies, 'program')} broke a guarantee"),
             (changes and self.changes == "fail", ExitCode.ANOMALY, f"Changed: {changes} since {self.against}"),
             (self.failure, ExitCode.ENVIRONMENT, f"Failed: {self.failure}"),
             (self.interrupted, ExitCode.INTERRUPTED, "Interrupted"),

@@ -42,16 +42,16 @@ from quorumquake.reports.words.verdicts import describe_anomaly
 
 _ADVICE: Final = "Search longer with --time-limit. If it stays unknown, read client.log beside the report."
 _OF_LOCKSTEP: Final = (
-    "Two builds got the same single requests, with the same timestamps. TiKV's promises judged each build, and their "
+    "Two builds got the same single requests, with the same timestamps. TiKV's guarantees judged each build, and their "
     "answers were compared."
 )
 _OF_REQUESTS: Final = (
     "Clients sent single requests in a drawn order, with chosen timestamps. Some requests came late or twice. TiKV's "
-    "promises judged each answer."
+    "guarantees judged each answer."
 )
 _OF_CALLS: Final = (
     "Small programs called client-go in a drawn order, while single requests were held or lost. A model of TiKV's "
-    "promises judged each program."
+    "guarantees judged each program."
 )
 
 

@@ -36,7 +36,7 @@ from quorumquake.reports.isolation.result import (
 from quorumquake.reports.words.models import CLAIMS
 
 _METHOD: Final = (
-    "Clients ran concurrent transactions at each level, with plain reads. A level can keep its promise and still "
+    "Clients ran concurrent transactions at each level, with plain reads. A level can keep its guarantee and still "
     "permit anomalies. A longer test may find rarer anomalies."
 )
 _OF_PREDICATES: Final = (
@@ -65,10 +65,10 @@ def _headline(survey: Survey) -> str:
     if any(untested):
         gap = "; predicates were not tested" if all(untested) else "; predicates were not fully tested"
     if broken := [row.level for row in survey.levels if row.verdict == BROKEN]:
-        return f"{survey.server} broke its promise at {listed(broken)}{gap}"
+        return f"{survey.server} broke its guarantee at {listed(broken)}{gap}"
     if unknown := [row.level for row in survey.levels if row.verdict == UNKNOWN]:
         return f"{survey.server} has no verdict at {listed(unknown)}{gap}"
-    promise = "its assumed promise" if survey.levels[0].assumed else "its promise"
+    promise = "its assumed guarantee" if survey.levels[0].assumed else "its guarantee"
     return f"{survey.server} kept {promise} at each tested level{gap}"
 
 
@@ -106,7 +106,7 @@ def _table_of_levels(survey: Survey) -> Table:
             for anomaly in row.anomalies
         ]
         rows.append(Row([[_link_to(row), default], promise, _held_words(row), anomalies or "none found"]))
-    return Table(["level", "promise", "strongest models", "anomalies"], rows)
+    return Table(["level", "guarantee", "strongest models", "anomalies"], rows)
 
 
 def _table_of_predicates(survey: Survey) -> Table:
@@ -128,7 +128,7 @@ def _section(row: LevelRow, *, is_default: bool) -> Section:
     if evidence := row.predicates[0].evidence:
         links["all tries on predicates"] = evidence
     blocks = [
-        Fact("promise", [f"{row.promise} Required: {row.claim}.", Text(f" {CLAIMS[row.claim]}", level=Level.PAGE)]),
+        Fact("guarantee", [f"{row.promise} Required: {row.claim}.", Text(f" {CLAIMS[row.claim]}", level=Level.PAGE)]),
         Fact("result", _held_words(row)),
         Fact(row.verdict, row.reason),
         *(Fact("sources", Text(source, link=source), level=Level.PAGE) for source in row.sources),

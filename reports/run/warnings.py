@@ -17,9 +17,7 @@ from quorumquake.reports.words.verdicts import describe_equal, exits_in
 def warnings_of(results: Results) -> Iterator[RunWarning]:
     """Yield the warnings of a run, the servers that ended by themselves, and the notes of its checkers."""
     if results.exceeds_assumptions:
-        yield RunWarning(
-            "warning", "The faults exceeded what the system promises to survive: an anomaly shows no defect."
-        )
+        yield RunWarning("warning", "The faults exceeded what the system must survive: an anomaly shows no defect.")
     for warning in results.warnings:
         yield RunWarning("warning", warning)
     if never := results.details_of(Coverage.name).get(NEVER_VERIFIED):

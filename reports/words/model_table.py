@@ -32,7 +32,7 @@ SQL: Final[Mapping[str, str]] = frozendict({
 })
 STATES: Final[Mapping[Validity, str]] = frozendict({True: "holds", False: "broken", "unknown": "unknown"})
 
-NOT_PROMISED: Final = "not promised"  # the state of a model that does not hold, and need not
+NOT_PROMISED: Final = "not guaranteed"  # the state of a model that does not hold, and need not
 
 _NAMED: Final = 3  # unknown models
 
@@ -128,7 +128,7 @@ def boundary_words(models: Mapping[str, Validity], promises: Sequence[str] = ())
     rest: dict[str, Validity] = {model: valid for model, valid in models.items() if model not in beyond}
     words = {state: _words(state, names, rest) for state, names in boundary(rest).items()}
     if weakest := weakest_broken(dict.fromkeys(beyond, False)):
-        verbs = "was not promised, and does" if len(weakest) == 1 else "were not promised, and do"
+        verbs = "was not guaranteed, and does" if len(weakest) == 1 else "were not guaranteed, and do"
         words["allowed"] = f"{listed(weakest)} {verbs} not hold"
     return words
 

@@ -166,7 +166,7 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
     client = upper_first(_client_note(results))
     if results.valid is False:
         found = results.anomalies()
-        broken = describe_anomaly(leading_anomaly(results).name)[1] if found else "A checker found a broken promise."
+        broken = describe_anomaly(leading_anomaly(results).name)[1] if found else "A checker found a broken guarantee."
         broken = incident_summary(results) if leading(results).incident else broken
         return f"{broken} {client}.".lstrip() if client else broken
     done = f"{seen.ok:,} of {count(seen.operations, 'operation')} succeeded"
@@ -189,7 +189,7 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
     if excused := [verdict.checker for verdict in results.verdicts if Doubt.CLIENT_DAMAGE in verdict.doubts]:
         reasons.append(f"the client's damage may hide anomalies of TiKV from the checks of {listed(excused)}")
     if client and not reasons:
-        doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its promises"
+        doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its guarantees"
         return f"{client}. All other checks passed{doubt}. {done}."
     if client:
         reasons.insert(0, client)

@@ -40,15 +40,15 @@ def promise_of(name: str, record: DrillRecord) -> Promise:
     """Return the promise for the disaster with this name. The disaster must have taken place."""
     disaster, recovered = DISASTERS[name], record.recovered
     if not disaster.is_final:
-        return Promise("all", "The first site has a majority, so TiKV promises to lose nothing.", _TWO_SITES)
+        return Promise("all", "The first site has a majority, so TiKV must lose nothing.", _TWO_SITES)
     if recovered and recovered.origin == "checkpoint":
-        sentence = "The log backup promises all commits up to its checkpoint, and none after it."
+        sentence = "The log backup guarantees all commits up to its checkpoint, and none after it."
         return Promise("point", sentence, _CHECKPOINT, recovered.point)
     if recovered and recovered.origin == "survivors":
-        sentence = "The survivors promise all commits up to their safe timestamp, and the flashback removes later ones."
+        sentence = "The survivors guarantee all commits up to their safe timestamp; the flashback removes later ones."
         return Promise("point", sentence, _SAFE_TS, recovered.point)
     if not disaster.needs_sites:
-        return Promise("nothing", "An unsafe recovery promises nothing about the data.", _UNSAFE)
+        return Promise("nothing", "An unsafe recovery guarantees nothing about the data.", _UNSAFE)
     return _promise_of_state(record.states[-1] if record.states else None, record.started[name].time)
 
 
@@ -59,10 +59,10 @@ def _promise_of_state(last: State | None, started: int) -> Promise:
     nothing, because PD could have changed its state afterwards while the stores still acknowledged payments.
     """
     if last is None or last.time < started:
-        return Promise("nothing", "PD's state at the disaster is not known, so no promise counts.", _TWO_SITES)
+        return Promise("nothing", "PD's state at the disaster is not known, so no guarantee counts.", _TWO_SITES)
     if last.state in STRICT_STATES:
-        return Promise("all", f"PD was in the state {last.state}, in which TiKV promises to lose nothing.", _TWO_SITES)
-    return Promise("nothing", f"PD was in the state {printable(last.state, 20)}, which promises no data.", _TWO_SITES)
+        return Promise("all", f"PD was in the state {last.state}, in which TiKV must lose nothing.", _TWO_SITES)
+    return Promise("nothing", f"PD was in the state {printable(last.state, 20)}, which guarantees no data.", _TWO_SITES)
 
 
 def strict_since(states: Sequence[State]) -> int:

@@ -73,7 +73,7 @@ def _as_change(difference: Difference) -> Violation:
     old, new = (_in_words(value) for value in (difference.old, difference.new))
     words = (
         f"In the answer to {difference.call}, {difference.path} is {old} in {OTHER_BUILD}, and {new} in the tested"
-        " build. Both keep the promises in this program."
+        " build. Both keep TiKV's guarantees in this program."
     )
     return Violation(CHANGE, (difference.step,), words, about=difference.about)
 

@@ -158,7 +158,7 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
         raise UsageError("--workload-opt needs a WORKLOAD, because each round would draw another one")
     named = NemesisOption.of(given.get("nemesis", ())).named
     if beyond := [name for name in named if NEMESES[name].beyond_assumptions]:
-        raise UsageError(f"TiKV does not promise to survive {beyond[0]}: omit it, or try it with `quorumquake run`")
+        raise UsageError(f"TiKV need not survive {beyond[0]}: omit it, or try it with `quorumquake run`")
     accepted = read_known(Path(given["known"])) if given.get("known") else ()
     sample = RoundOrder(0, draw_sample(tally), next_length_s(()), given, accepted, lockstep=tally.lockstep)
     round_spec(sample)

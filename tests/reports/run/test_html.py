@@ -49,7 +49,7 @@ def test_a_valid_verdict_describes_the_run(bank_history: History) -> None:
     assert "All saw a total of 800." in page
     assert "quorumquake run bank --nemesis partition,kill,pause,clock --seed 7" in page
     assert "exit code 0" in page
-    assert page.index("Every check passed.") < page.index("The promise")
+    assert page.index("Every check passed.") < page.index("The guarantee")
 
 
 @pytest.mark.long

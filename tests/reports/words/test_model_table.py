@@ -54,7 +54,7 @@ def test_the_grid_has_the_strongest_models_above_and_to_the_right(history):
 
 def test_a_model_beyond_the_claim_is_not_called_broken(history):
     text = page(history, models=broken_from(SERIALIZABLE), claim="strong-snapshot-isolation", asked=[])
-    assert cells(text)[SERIALIZABLE] == (["not-promised"], "not promised")
+    assert cells(text)[SERIALIZABLE] == (["not-guaranteed"], "not guaranteed")
     assert "broken" not in text.partition('id="promise"')[2].partition("</section>")[0]
 
 
@@ -105,15 +105,15 @@ def test_models_that_cannot_be_compared_do_not_read_like_a_contradiction():
 def test_a_model_that_was_not_promised_is_not_called_broken(history):
     results = made.results(valid=True, models=broken_from(SERIALIZABLE), claim=SI, asked=[SI], workload="append")
     text = made.details(results, overview(history))
-    assert "allowed:    serializable was not promised, and does not hold" in text
+    assert "allowed:    serializable was not guaranteed, and does not hold" in text
     assert "broken" not in text
-    assert {cell.state for cell in transaction_rows(results.models, [SI])[0][1]} == {"not promised"}
+    assert {cell.state for cell in transaction_rows(results.models, [SI])[0][1]} == {"not guaranteed"}
 
 
 def test_a_broken_promise_is_still_called_broken():
     words = boundary_words(broken_from(SERIALIZABLE, SI), [SI])
     assert words["broken"] == f"{SI}, so also strict-serializable"
-    assert words["allowed"].startswith("serializable was not promised")
+    assert words["allowed"].startswith("serializable was not guaranteed")
 
 
 def test_sql_has_its_own_names(history):

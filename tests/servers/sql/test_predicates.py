@@ -115,7 +115,7 @@ def test_without_the_right_to_create_the_table_nothing_is_tested(sql_server, sur
     code, out, page, level = survey(url.replace("root@", "searcher:secret@"), "serializable")
     assert (code, [row["result"] for row in level["predicates"]]) == (0, ["not tested"] * 3)
     for text in (out, page.read_text()):
-        assert "kept its promise at each tested level; predicates were not tested" in text
+        assert "kept its guarantee at each tested level; predicates were not tested" in text
         assert f"Cannot create the table {TABLE}: " in text
 
 
