@@ -33,7 +33,7 @@ class Idempotent(TxnWorkload):
     driver_needs = ("scan",)
     MISTAKES = frozendict({
         "check-then-pay": "The application looks for an earlier payment in one transaction and pays in the next.",
-        "trust-the-lock": "The same, under a lock that can expire in between.",
+        "trust-the-lock": "The application looks and pays in two transactions, under a lock that can expire meanwhile.",
     })
     OPTIONS = (
         accounts_option(8, minimum=1),

@@ -202,6 +202,15 @@ def test_the_links_that_results_give_for_known_bugs_lead_to_their_text():
     assert [link for link in links if not leads_to_text(link)] == []
 
 
+@pytest.mark.long
+def test_the_fields_that_the_references_define_are_in_the_source():
+    pages = ("formats", "driver-protocol", "drill-reference", "fuzz-reference", "gate-files", "scenario-reference")
+    text = "".join((DOCS / f"{page}.md").read_text() for page in pages)
+    fields = set(re.findall(r"`([a-z]+(?:_[a-z0-9]+)+)`", text)) - {"latency_ms"}  # a column of the reader's sheet
+    assert len(fields) > 100
+    assert fields - set(re.findall(r"\w+", "\n".join(sources().values()))) == set()
+
+
 def test_the_titles_that_messages_name_are_in_the_manual():
     trees = [ast.parse(text) for path, text in sources().items() if path.suffix == ".py" and "manual" in text]
     texts = [str(node.value) for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Constant)]

@@ -1,6 +1,6 @@
 """The pages of the manual, followed in an empty folder, as far as they need no real server.
 
-Three pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
+Some pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
 test_docs.py parses every command.
 
 tests/support/manual.py says how a page is read.
@@ -34,8 +34,8 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
-FOLLOWED = ["other-histories.md", "python.md", "tutorial.md"]
-SEEDING = {"--seed", "--scenario", "--resume"}
+FOLLOWED = ["kubernetes.md", "other-histories.md", "own-tests.md", "python.md", "tutorial.md", "write-a-driver.md"]
+SEEDING = {"--seed", "--seeds", "--scenario", "--resume"}
 RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
 
@@ -108,6 +108,7 @@ def test_the_runs_of_a_page_can_be_planned(page: str, tmp_path: Path) -> None:
             step.can_run_alone
             and step.words[0] in ("new", "run", "drill", "gate")
             and not any(map(step.line.count, RESULTS))
+            and "--seeds" not in step.words  # several runs have no dry run
         ):
             done = quorumquake(*step.words, *(["--dry-run"] if step.words[0] != "new" else []), cwd=tmp_path)
             code = step.code if step.code == ExitCode.ENVIRONMENT else ExitCode.VALID
