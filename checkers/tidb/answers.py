@@ -7,7 +7,7 @@ from typing import Final
 from quorumquake.checkers.invariants import MEASURED, Finding, Invariant
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import FAIR_LOCKS, INCONSISTENT_DATA, OK, PREPARED, TIDB
+from quorumquake.harness.core.op import FAIR_LOCKS, INCONSISTENT_DATA, NEMESIS, OK, PREPARED, TIDB
 from quorumquake.harness.core.text import either, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
@@ -32,7 +32,8 @@ class TidbAnswers:
             notes = op.ext or {}
             if message := notes.get(INCONSISTENT_DATA):
                 server = notes.get(TIDB, "TiDB")
-                text = f"{server} reported inconsistent data to the {op.f} by process {op.process}: {message}"
+                client = "" if op.process == NEMESIS else f" by process {op.process}"
+                text = f"{server} reported inconsistent data to the {op.f}{client}: {message}"
                 findings.append((ANOMALY, [op.index], text, Facts.of_message(str(message))))
             if op.type == OK and TIDB in notes:
                 answered[str(notes[TIDB])] += 1

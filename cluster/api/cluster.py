@@ -99,7 +99,7 @@ WHY_UNLISTED: Final = frozendict({
     KEEP_OUTAGES: "it needs a cluster that the run creates: use --cluster sim or --cluster docker",
     DISTURB_STORAGE: "it needs --backups and --cluster docker",
     DELAY_SYNCS: "it needs --cluster sim or --cluster docker",
-    RESIGN_OWNER: "it needs --cluster docker with --tidb",
+    RESIGN_OWNER: "it needs --cluster docker with --tidb, or a hosts file with the status port of a TiDB",
     LIMIT_CPU: "it needs --cluster docker",
     REPLACE_NODES: "it needs --cluster docker",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",

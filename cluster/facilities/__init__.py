@@ -228,10 +228,12 @@ class UserHosts(Protocol):
     Attributes:
         hosts_file: says which faults are allowed.
         alarm: why the run must end now; else empty.
+        facts: what the run has learned of the servers, for the report.
     """
 
     hosts_file: HostsFile
     alarm: str
+    facts: dict[str, Any]
 
     def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
         """Before ``start``, say which methods of ``Faults`` the run uses, and where its keys begin and end."""

@@ -18,7 +18,7 @@ from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.connection import DRIVERS, SqlConnection, SqlError
-from quorumquake.cluster.sql.dialects import TABLE, SqlDialect
+from quorumquake.cluster.sql.dialects import INCONSISTENT, TABLE, SqlDialect
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.store import (
     NO_TIMESTAMPS,
@@ -31,7 +31,7 @@ from quorumquake.cluster.sql.store import (
 )
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, InconsistentData, UsageError
 from quorumquake.harness.system.aio import run_in_real_time
 
 ANSWER_S: Final = 30.0  # for each step before a run
@@ -54,6 +54,8 @@ async def step(what: str) -> AsyncIterator[None]:
         async with asyncio.timeout(ANSWER_S):
             yield
     except (SqlError, StoreError, TimeoutError) as error:
+        if isinstance(error, SqlError) and error.code in INCONSISTENT:
+            raise InconsistentData(f"{error.code}: {error}") from None
         raise EnvironmentFailure(f"cannot {what}: {str(error) or f'no answer within {ANSWER_S:g} s'}") from None
 
 

@@ -1,6 +1,5 @@
 """Connections to MySQL, MariaDB and TiDB by asyncmy."""
 
-import configparser
 import functools
 import logging
 import os
@@ -12,7 +11,7 @@ from typing import Any, Final
 from quorumquake.cluster.connections.proxy import Address
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password_of
+from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password_of, read_option_file
 from quorumquake.harness.core.errors import UsageError
 
 _OFFERS_TLS: Final = 1 << 11  # among the capabilities of a MySQL server
@@ -30,7 +29,7 @@ async def connect(url: str, proxy: Address | None, password: str | None = None) 
     mode = given["ssl-mode"]
     tls = _tls_context(mode, given.get("ssl-ca"), name)
     host, port = proxy or (name, port)
-    file = _read_option_file()
+    file = read_option_file(Path.home())
     if password is None:
         password = password_of(url) or os.environ.get("MYSQL_PWD") or file.get("password", "")
     logging.getLogger("asyncmy").setLevel(logging.ERROR)  # it logs each warning of the server
@@ -64,25 +63,6 @@ def _ask_only_for_offered_tls(raw: Any, mode: str) -> None:
             raw._client_flag &= ~_OFFERS_TLS  # noqa: SLF001
 
     raw._get_server_information = read_and_choose  # noqa: SLF001
-
-
-def _read_option_file() -> dict[str, str]:
-    """Return the section ``[client]`` of ``~/.my.cnf``."""
-    path = Path.home() / ".my.cnf"
-    parser = configparser.RawConfigParser(allow_no_value=True, strict=False, comment_prefixes=("#", ";", "!"))
-    try:
-        parser.read_string("\n".join(map(str.strip, path.read_text("utf-8-sig").splitlines())))
-    except OSError:
-        return {}
-    except configparser.Error, UnicodeDecodeError:  # their messages quote the line, which may have the password
-        raise UsageError(f"{path} is not an option file of MySQL in UTF-8, with a section such as [client]") from None
-    options = parser.items("client") if parser.has_section("client") else []
-    return {name: _option_value(value) for name, value in options if value}
-
-
-def _option_value(text: str) -> str:
-    """Remove the quotes or the comment."""
-    return text[1:].partition(text[0])[0] if text[0] in "'\"" else text.partition("#")[0].strip()
 
 
 @functools.cache

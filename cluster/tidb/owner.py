@@ -3,15 +3,14 @@
 import asyncio
 import contextlib
 import ssl
+from collections.abc import Mapping
 from typing import Final
 
 import httpx
 
 from quorumquake.cluster.api import Capability, Evidence
 from quorumquake.cluster.api.ddl_owner import RESIGN_OWNER
-from quorumquake.cluster.hosts.servers import Server, Servers
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import cancel_all, until
 
@@ -21,16 +20,16 @@ _ELECTION_S: Final = 3.0
 
 
 class TidbOwners:
-    """Implements ``cluster.api.ddl_owner.DdlOwners``."""
+    """Implements ``cluster.api.ddl_owner.DdlOwners``. ``addresses`` has each status port by its node's name."""
 
-    def __init__(self, servers: Servers, access: Access) -> None:
-        self._servers = servers
+    def __init__(self, addresses: Mapping[str, str], access: Access) -> None:
+        self._urls = {node: access.url(address) for node, address in addresses.items()}
         self._access = access
         self._owner: str | None = None
 
     def offered(self) -> dict[str, Capability]:
         """Return the capability that the resignation needs."""
-        return {RESIGN_OWNER: Capability(available=True)} if self._servers.of("tidb") else {}
+        return {RESIGN_OWNER: Capability(available=True)} if self._urls else {}
 
     def ddl_owner(self) -> str | None:
         """Return the owner as of the last ``look``."""
@@ -38,11 +37,11 @@ class TidbOwners:
 
     async def look(self) -> None:
         """Ask all servers. The first that calls itself the owner counts, so that a frozen one delays nothing."""
-        self._owner = await self._find() if self._servers.of("tidb") else None
+        self._owner = await self._find() if self._urls else None
 
     async def _find(self) -> str | None:
         async with self._access.http_client(_ANSWER_S) as http:
-            questions = [asyncio.create_task(self._claim(http, server)) for server in self._servers.of("tidb")]
+            questions = [asyncio.create_task(self._claim(http, node)) for node in self._urls]
             try:
                 for answer in asyncio.as_completed(questions):
                     if owner := await answer:
@@ -51,10 +50,10 @@ class TidbOwners:
                 await cancel_all(questions)
         return None
 
-    async def _claim(self, http: httpx.AsyncClient, server: Server) -> str | None:
+    async def _claim(self, http: httpx.AsyncClient, node: str) -> str | None:
         with contextlib.suppress(httpx.HTTPError, ssl.SSLError, ValueError, TypeError, KeyError):
-            if (await http.get(self._url(server, "/info"))).json()["is_owner"] is True:
-                return server.name
+            if (await http.get(f"{self._urls[node]}/info")).json()["is_owner"] is True:
+                return node
         return None
 
     async def resign_owner(self, node: str) -> Evidence:
@@ -65,10 +64,7 @@ class TidbOwners:
         """
         with EnvironmentFailure.wrapping((httpx.HTTPError, ssl.SSLError), f"{node} did not resign"):
             async with self._access.http_client(_RESIGN_S) as http:
-                (await http.post(self._url(self._servers[node], "/ddl/owner/resign"))).raise_for_status()
-        is_alone = len(self._servers.of("tidb")) == 1
+                (await http.post(f"{self._urls[node]}/ddl/owner/resign")).raise_for_status()
+        is_alone = len(self._urls) == 1
         after = await until(self._find, lambda owner: bool(owner) and (is_alone or owner != node), _ELECTION_S, 0.1)
         return Evidence(is_alone or after != node, {"owner_before": node, "owner_after": after})
-
-    def _url(self, server: Server, path: str) -> str:
-        return self._access.url(f"{server.host.address}:{ROLES['tidb'].status_port}", path)

@@ -85,7 +85,17 @@ async def read_version(server: Server) -> str:
     """Return the release of a TiDB, such as ``8.5.8``, once it has read a table. Raises SqlError and TimeoutError."""
     async with _session(server) as sql:
         await sql.fetch(_PROBE)
-        [[about]] = await sql.fetch("SELECT tidb_version()")  # a setting can change VERSION()
+        return await _ask_version(sql)
+
+
+async def add_facts(facts: dict[str, Any], name: str, sql: SqlConnection) -> None:
+    """Add the version and the variables of a user's TiDB to ``facts``, as ``start_tidb`` returns them."""
+    facts.setdefault("tidb", {})[name] = await _ask_version(sql)
+    facts["tidb_variables"] = {key: value for key, value in (await _read_variables(sql)).items() if key in _RECORDED}
+
+
+async def _ask_version(sql: SqlConnection) -> str:
+    [[about]] = await sql.fetch("SELECT tidb_version()")  # a setting can change VERSION()
     return about.partition("\n")[0].removeprefix("Release Version: ").removeprefix("v")
 
 

@@ -6,6 +6,7 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sql.cluster import require_table, step
 from quorumquake.cluster.sql.dialects import TABLE, Tidb
+from quorumquake.cluster.tidb.start import add_facts
 from quorumquake.cluster.tidb.store import TidbServer, TidbSession, connect
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.table_rows import keep_in_table
@@ -54,6 +55,8 @@ async def open_session(cluster: Cluster, access: Access, prefix: bytes, *, mixes
             [[found_id, is_plain]] = await connection.fetch(_DESCRIBE, TABLE)
             if server.is_ours and not table_id:
                 await connection.execute(_FIRST_SAFE_POINT)
+            if hosts := facilities_of(cluster).hosts:
+                await add_facts(hosts.facts, name, connection)
         if not is_plain:
             raise EnvironmentFailure(f"the table {TABLE} in {server.url} is partitioned or not clustered: drop it")
         if table_id not in (0, found_id):

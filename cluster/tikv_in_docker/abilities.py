@@ -44,6 +44,7 @@ from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.zones import ZonedCluster
 from quorumquake.cluster.tikv_in_docker.containers import ContainerCluster, Origin
 from quorumquake.harness.config.library_facts import Library
+from quorumquake.harness.config.roles import ROLES
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
 lazy from quorumquake.cluster.tidb.upgrade import UpgradesWithTidb
@@ -95,7 +96,8 @@ class ClusterWithAbilities(ContainerCluster):
         """Return the parts that add faults. A cluster that outlives its run has only those that ``heal`` can undo."""
         handovers = Handovers(self.api, self.servers.name_at)
         parts: list[object] = [self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self), self._slow]
-        parts.insert(0, TidbOwners(self.servers, self.access))
+        tidbs = {each.name: f"{each.host.address}:{ROLES['tidb'].status_port}" for each in self.servers.of("tidb")}
+        parts.insert(0, TidbOwners(tidbs, self.access))
         if self._origin != "for a run":
             return parts
         return [

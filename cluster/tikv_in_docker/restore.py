@@ -6,9 +6,9 @@ messages leaves no trace there: the stores knew it only as a proxy in their envi
 
 import contextlib
 import ipaddress
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import tomlkit
@@ -34,6 +34,8 @@ SERVE_S: Final = 60.0  # for the stores to start, and to elect leaders
 class RestoredCluster(DockerCluster):
     """A cluster that stays, and that neither collects garbage nor moves replicas. ``folder`` has the archives.
 
+    ``typed`` may have ``debug-info``, and the options of new TiDB servers.
+
     Attributes:
         problems: after ``start``, a sentence for each part that does not serve. The data may be what crashes a server.
 
@@ -44,8 +46,8 @@ class RestoredCluster(DockerCluster):
 
     image_advice = "build it again, because the data needs the images of its run"
 
-    def __init__(self, name: str, kept: KeptData, folder: Path, debug_info: str | None = None) -> None:
-        layout = _layout(name, kept, debug_info)
+    def __init__(self, name: str, kept: KeptData, folder: Path, typed: Mapping[str, Any] = frozendict()) -> None:
+        layout = _layout(name, kept, typed)
         self._archives = {node.name: folder / node.archive for node in kept.nodes}
         self._settings = dict(zip(self._archives, verify_archives(self._archives.values()), strict=True))
         engine = Engine()
@@ -64,6 +66,9 @@ class RestoredCluster(DockerCluster):
             ) from None
 
     async def _create_host(self, host: DockerHost) -> None:
+        if host.role == "tidb":
+            await super()._create_host(host)
+            return
         settings = self._settings[host.name]
         if host.role == "tikv":
             settings = laid_over(settings, layer_named("restored"))
@@ -109,7 +114,7 @@ class RestoredCluster(DockerCluster):
         return all(answers) and bool(regions) and all(region.leader for region in regions)
 
 
-def _layout(name: str, kept: KeptData, debug_info: str | None = None) -> ClusterLayout:
+def _layout(name: str, kept: KeptData, typed: Mapping[str, Any]) -> ClusterLayout:
     """Return the layout that the cluster had at the end of its run. Raise a UsageError if there can be none such."""
     roles = [node.role for node in kept.nodes]
     if set(roles) != set(IMAGE_OPTIONS) or not _has_distinct_nodes(kept):
@@ -117,8 +122,12 @@ def _layout(name: str, kept: KeptData, debug_info: str | None = None) -> Cluster
     chosen = {"pd": roles.count("pd"), "kv": roles.count("tikv"), "subnet": kept.subnet, "version": kept.nodes[0].tag}
     images = {IMAGE_OPTIONS[node.role]: node.image for node in kept.nodes}
     nodes = tuple(NodeSpec(node.name, node.role, node.address) for node in kept.nodes)
-    options = docker_options({**chosen, **images, "debug-info": debug_info})
-    return msgspec.structs.replace(ClusterLayout.of(name, options), nodes=nodes)
+    options = docker_options({**typed, **chosen, **images})
+    layout = msgspec.structs.replace(ClusterLayout.of(name, options), nodes=nodes)
+    for number in range(1, options.tidb + 1):
+        tidb = msgspec.structs.replace(layout.new_store(f"tidb{number}"), role="tidb")  # at the first unused address
+        layout = msgspec.structs.replace(layout, nodes=(*layout.nodes, tidb))
+    return layout
 
 
 def _has_distinct_nodes(kept: KeptData) -> bool:

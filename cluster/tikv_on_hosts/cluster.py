@@ -12,6 +12,7 @@ from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
+from quorumquake.cluster.tidb.owner import TidbOwners
 from quorumquake.cluster.tikv.client_links import THROUGH_TIDB
 from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.external import ExternalCluster
@@ -69,7 +70,11 @@ class ClusterWithHosts:
             profile = _RestartedByOthers(self._api, self.meter)
             self._pd = PdFaults(self._api, self._api.name_at)
         self.inventory = self._inventory_of(file, profile)
-        self.faults = CombinedFaults(self.inventory.servers, self.inventory.networks, self._pd)
+        tidbs = {name: node for name, node in file.nodes.items() if node.role == "tidb" and node.ports[1:]}
+        status = {name: f"{node.advertised or node.address}:{node.ports[1]}" for name, node in tidbs.items()}
+        self._owners = TidbOwners(status, cluster.access)
+        self.faults = CombinedFaults(self.inventory.servers, self.inventory.networks, self._pd, self._owners)
+        self.facts: dict[str, Any] = {}
         self._needs: Collection[str] = ()
 
     def _inventory_of(self, file: HostsFile, profile: ServerProfile | None) -> Inventory:
@@ -112,7 +117,7 @@ class ClusterWithHosts:
         Nothing else of the cluster may change: no garbage collection, labels, rules, schedulers, stores or clocks.
         """
         nodes = self.hosts_file.nodes.values()
-        found = {**self._cluster.capabilities(), OWN_FAULT: Capability(available=True)}
+        found = {**self._cluster.capabilities(), **self._owners.offered(), OWN_FAULT: Capability(available=True)}
         found |= dict.fromkeys(ASPECTS, Capability(False, "it would replace the node's queueing discipline"))
         found |= dict.fromkeys((*OF_SERVERS, *OF_NETWORKS, "loss"), Capability(bool(nodes), "the file has no nodes"))
         if len({node.address for node in nodes}) == 1 < len(nodes):
@@ -190,4 +195,4 @@ class ClusterWithHosts:
         described["nodes"] = {server.name: server.host_port for server in self.inventory.servers}
         nodes = self.hosts_file.nodes.items()
         advertised = {name: f"{node.advertised}:{node.ports[0]}" for name, node in nodes if node.advertised}
-        return described | ({"advertised": advertised} if advertised else {})
+        return described | self.facts | ({"advertised": advertised} if advertised else {})

@@ -53,6 +53,7 @@ def cluster_words(specs: Sequence[RunSpec]) -> str:
     words = tested_cluster(specs[0].cluster).removeprefix(" on ")
     if docker := specs[0].docker:
         tags = listed(list(dict.fromkeys(tag for spec in specs for tag in spec.releases)))
-        on_top = f", {docker.tidb_image} at {docker.tag_of('tidb')}" if docker.tidb else ""
+        of_tidb = (tag for spec in specs if spec.docker for tag in (spec.docker.tag_of("tidb"), *spec.releases[1:]))
+        on_top = f", {docker.tidb_image} at {listed(list(dict.fromkeys(of_tidb)))}" if docker.tidb else ""
         words += f" ({docker.kv_image} and {docker.pd_image} at {tags}{on_top})"
     return words and words + planted_words(planted_bug(spec.bug, spec.workload_options) for spec in specs)

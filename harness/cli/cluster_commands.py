@@ -54,7 +54,7 @@ def restore(run: Path, name: str, typed: dict[str, Any]) -> ExitCode:
         if typed.get(option, SERVERS[option].default) != value:
             command = kept.restore_command(str(run))
             raise UsageError(f"the data needs --{option} {value!r}; if you trust that, run `{command}`")
-    cluster = RestoredCluster(name, kept, folder.data, typed.get("debug-info"))
+    cluster = RestoredCluster(name, kept, folder.data, typed)
     _start_to_stay(cluster)
     for problem in cluster.problems:
         say(f"warning: {problem}")

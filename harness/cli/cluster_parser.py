@@ -8,6 +8,7 @@ import click
 from quorumquake.harness.cli.click_options import CONFIG, PATH, takes, takes_with_file
 from quorumquake.harness.cli.help_layout import CommandGroup
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
+from quorumquake.harness.config.docker_options import OF_TIDB
 from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS, run_options
 from quorumquake.harness.core.errors import ExitCode, UsageError
 lazy from quorumquake.harness.cli import cluster_commands, hosts_commands
@@ -32,12 +33,12 @@ def up(**options: Any) -> ExitCode:
 @cluster.command()
 @click.argument("run", type=PATH)
 @click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
-@takes_with_file(run_options("pd-image", "kv-image", "subnet", "debug-info"), usual_cluster=NEW_IN_DOCKER)
+@takes_with_file(run_options("pd-image", "kv-image", "subnet", "debug-info", *OF_TIDB), usual_cluster=NEW_IN_DOCKER)
 def restore(**options: Any) -> ExitCode:
     """Start a cluster from the data of an invalid run.
 
     The cluster gets a copy, so RUN stays as it is. If the run had other images or another subnet than the defaults,
-    give them again.
+    give them again. TiDB starts only with --tidb, because it resolves the locks that it meets.
     """
     return cluster_commands.restore(**options)
 

@@ -6,7 +6,9 @@ to an environment variable, which client processes inherit; their command lines 
 
 import os
 import re
+from pathlib import Path
 from typing import Final, NamedTuple
+lazy import configparser
 lazy import hashlib
 lazy from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
@@ -68,6 +70,25 @@ def _split(rest: str) -> tuple[str, str]:
 def password_of(url: str) -> str | None:
     """Return the password that ``take_password`` has taken from this URL."""
     return os.environ.get(_variable(url))
+
+
+def read_option_file(home: Path) -> dict[str, str]:
+    """Return the section ``[client]`` of ``.my.cnf`` in a user's home. Raises UsageError."""
+    path = home / ".my.cnf"
+    parser = configparser.RawConfigParser(allow_no_value=True, strict=False, comment_prefixes=("#", ";", "!"))
+    try:
+        parser.read_string("\n".join(map(str.strip, path.read_text("utf-8-sig").splitlines())))
+    except OSError:
+        return {}
+    except configparser.Error, UnicodeDecodeError:  # their messages quote the line, which may have the password
+        raise UsageError(f"{path} is not an option file of MySQL in UTF-8, with a section such as [client]") from None
+    options = parser.items("client") if parser.has_section("client") else []
+    return {name: _option_value(value) for name, value in options if value}
+
+
+def _option_value(text: str) -> str:
+    """Remove the quotes or the comment."""
+    return text[1:].partition(text[0])[0] if text[0] in "'\"" else text.partition("#")[0].strip()
 
 
 def _variable(url: str) -> str:

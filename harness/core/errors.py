@@ -85,6 +85,10 @@ class RegionsNotReady(EnvironmentFailure):
     """All servers of a starting cluster work, but some regions do not get ready. That can be a bug of TiKV."""
 
 
+class InconsistentData(EnvironmentFailure):
+    """TiDB has reported inconsistent data during the set-up. The run ends, and its history keeps that as an anomaly."""
+
+
 def _without_passwords(text: str) -> str:
     """Hide the passwords of URLs. A message may quote one that was given in the wrong place."""
     text = re.sub(r"((?:pass(?:word|wd)?|pwd|secret|token)=)[^&\s]+", r"\1***", text, flags=re.IGNORECASE)

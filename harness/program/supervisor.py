@@ -15,12 +15,14 @@ import socket
 import subprocess
 import threading
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from pathlib import Path
 from typing import IO, Any, Final
 
+from quorumquake.harness.config.database_url import read_option_file
 from quorumquake.harness.core.credentials import is_secret_name, lines_without_secrets, public_command, without_values
+from quorumquake.harness.core.errors import UsageError
 
 HEAD_BYTES: Final = 1 << 20  # of a step's output; after them, only its last lines stay
 TAIL_LINES: Final = 500
@@ -43,8 +45,9 @@ def supervise(connection: socket.socket, command: str, path: str, grace_s: float
             signal.signal(number, lambda *_: None)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it stayed ignored, each command would seem to exit with 0
         streams: dict[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        process = subprocess.Popen(["/bin/sh", "-c", command], **streams, **_identity())  # noqa: S603 (the user's)
-        output = _Output(Path(path), command)
+        identity = _identity()
+        process = subprocess.Popen(["/bin/sh", "-c", command], **streams, **identity)  # noqa: S603 (the user's)
+        output = _Output(Path(path), command, {Path.home(), Path(identity.get("env", {}).get("HOME") or Path.home())})
         reader = threading.Thread(target=output.follow, args=(process.stdout,), daemon=True)
         reader.start()
         with contextlib.suppress(OSError):  # the harness may be gone
@@ -77,12 +80,15 @@ def _identity() -> dict[str, Any]:
     return {"user": user, "group": group, "extra_groups": groups, "env": variables}
 
 
-def known_secrets(command: str, variables: Mapping[str, str]) -> set[str]:
-    """Return the values that a command or its environment marks as credentials, by a name, a URL or ``-p``."""
+def known_secrets(command: str, variables: Mapping[str, str], homes: Iterable[Path]) -> set[str]:
+    """Return the credentials that a command, its environment or a ``.my.cnf`` marks by a name, a URL or ``-p``."""
     words = shlex.split(command)
     named = [(name, value) for name, value in variables.items() if name not in ("PWD", "OLDPWD")]
     named += [(name, value) for name, _, value in (word.partition("=") for word in words)]
     named += [(before, word) for before, word in pairwise(words) if before.startswith("-")]
+    for home in homes:
+        with contextlib.suppress(UsageError):  # our client does not use such a file either
+            named += read_option_file(home).items()
     found = {value for name, value in named if is_secret_name(name) or name == "-p" or "PASSWORD" in name}
     found |= {word[2:] for word in words if word.startswith("-p")}
     for text in (*words, *variables.values()):
@@ -93,8 +99,8 @@ def known_secrets(command: str, variables: Mapping[str, str]) -> set[str]:
 class _Output:
     """Adds a command's lines to the file of its step, without credentials. A full disk does not block the command."""
 
-    def __init__(self, path: Path, command: str) -> None:
-        self._secrets = known_secrets(command, os.environ)
+    def __init__(self, path: Path, command: str, homes: Iterable[Path]) -> None:
+        self._secrets = known_secrets(command, os.environ, homes)
         self._tail: deque[bytes] = deque(maxlen=TAIL_LINES)
         self._late = 0  # lines after the head
         self._file = path.open("ab", buffering=0)

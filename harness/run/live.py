@@ -21,10 +21,17 @@ from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.config.capabilities.epochs import EpochOptions
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EarlyStop, EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
+from quorumquake.harness.core.errors import (
+    EarlyStop,
+    EnvironmentFailure,
+    InconsistentData,
+    QuorumquakeError,
+    RegionsNotReady,
+    UsageError,
+)
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
-from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
+from quorumquake.harness.core.op import INCONSISTENT_DATA, INFO, NEMESIS, WORKLOAD_ERROR, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND, Clock, Since
 from quorumquake.harness.core.user_errors import explain
@@ -135,7 +142,13 @@ class LiveRun:
         splits = self._workload.split_keys()
         if self._pool is not None:
             report_lost_errors(self._fail, self._run.warn)  # the loop of the simulated cluster raises such errors
-            await unless_stopped(self._start_processes(self._pool, splits), self._why_not_begin, self._watcher.tick)
+            try:
+                await unless_stopped(self._start_processes(self._pool, splits), self._why_not_begin, self._watcher.tick)
+            except InconsistentData as error:
+                clock, _ = self._start_clock()
+                for notes in (None, {INCONSISTENT_DATA: str(error)}):  # the invocation and the completion
+                    self.recorder.record(Op(-1, clock.now(), NEMESIS, INFO, "preparation", {}, ext=notes))
+                raise EnvironmentFailure(f"the set-up met inconsistent data: {error}") from None
             return
         await self._cluster.start(splits)
         store = self._cluster.store("setup")

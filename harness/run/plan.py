@@ -183,7 +183,7 @@ def _require_support(options: RunOptions, workload: Workload, cluster: Cluster) 
     require_models(options.model, kind)
 
 
-def set_modes(workload: Workload, options: RunOptions) -> None:
+def set_modes(workload: Workload, options: RunSpec) -> None:
     """Let the transactions of a workload lock, commit and read as the run asks for.
 
     Raises:
@@ -204,6 +204,8 @@ def used_client(spec: RunSpec) -> str:
     """Return a phrase that names the client library or the server, such as `` with client-go 2.0.8``; or empty."""
     if not spec.uses_library:
         return system_of(spec).describe(spec)
+    if not spec.through_tidb and (spec.hosts or spec.cluster_choice.kept):  # a suite has not planned its runs yet
+        spec = with_tidb_of(make_cluster(spec), spec)
     return " through TiDB" if spec.through_tidb else f" with {describe_library(spec.used_library)}"
 
 

@@ -89,6 +89,8 @@ class StormRanges(RecordedCheck, NeedsSettling, LimitsSafePoint):
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
         assert spec.docker is not None
+        if spec.through_tidb:
+            raise UsageError("a storm splits and merges its own keys, not the rows of a table in TiDB: omit --tidb")
         if len(spec.releases) > 1 or spec.zones or not RuleOptions.read(spec).record_messages:
             raise UsageError("a storm needs --record-messages, and works with neither --upgrade-to nor --zones")
         if others := [name for name in spec.nemesis if name not in _NEMESES]:

@@ -8,7 +8,7 @@ import signal
 import socket
 from typing import Any, Final
 
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, InconsistentData, UsageError
 from quorumquake.harness.core.op import INFO, Op, TimedOp
 from quorumquake.harness.system.aio import Framed, shield
 from quorumquake.harness.workers import messages
@@ -193,7 +193,11 @@ class WorkerConnection(Framed):
         finally:
             del self._answers[number]
         if answer.error:
-            kinds = {ExitCode.ENVIRONMENT: EnvironmentFailure, ExitCode.USAGE: UsageError}
+            kinds = {
+                ExitCode.ENVIRONMENT: EnvironmentFailure,
+                ExitCode.USAGE: UsageError,
+                ExitCode.ANOMALY: InconsistentData,
+            }
             raise kinds.get(ExitCode(answer.code), RuntimeError)(answer.error)
         return answer.value
 

@@ -29,7 +29,15 @@ from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import GuardedClient, unrecordable
-from quorumquake.harness.core.op import BY_HARNESS, CLIENT_MISTAKES, REQUEST_FAULTS, UNRECORDABLE, Op, TimedOp
+from quorumquake.harness.core.op import (
+    BY_HARNESS,
+    CLIENT_MISTAKES,
+    INCONSISTENT_DATA,
+    REQUEST_FAULTS,
+    UNRECORDABLE,
+    Op,
+    TimedOp,
+)
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store
@@ -210,6 +218,9 @@ class ClientProcess(Framed):
 
     async def _call(self, call: messages.RemoteCall) -> None:
         store = self._openers.harness()
+        notes: dict[str, Any] = {}
+        STORE_NOTES.set(notes)
+        answer = messages.Answer(call.id)
         try:
             if call.what == "probe":
                 await probe(store, self._job.addresses)
@@ -220,11 +231,11 @@ class ClientProcess(Framed):
         except Exception as error:  # noqa: BLE001 (the harness raises it)
             failure = explain(error, self._workload)
             if isinstance(failure, QuorumquakeError):
-                self._send(messages.Answer(call.id, str(failure), failure.code))
+                answer = messages.Answer(call.id, str(failure), failure.code)
             else:
-                self._send(messages.Answer(call.id, traceback.format_exc(), ExitCode.INTERNAL))
-        else:
-            self._send(messages.Answer(call.id))
+                answer = messages.Answer(call.id, traceback.format_exc(), ExitCode.INTERNAL)
+        found = notes.get(INCONSISTENT_DATA)  # it counts even if a retry has succeeded
+        self._send(messages.Answer(call.id, found, ExitCode.ANOMALY) if found else answer)
 
     async def _probe_driver(self) -> None:
         """Raise an EnvironmentFailure if the run has a driver that cannot read from the cluster."""

@@ -8,7 +8,7 @@ import msgspec
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.config.option_types import MIXED
-from quorumquake.harness.config.options import RunOptions
+from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.rng import Stream
@@ -45,7 +45,7 @@ class Modes(msgspec.Struct, frozen=True):
     at_safe_ts: bool = False
 
     @staticmethod
-    def of(options: RunOptions, usual_locks: str = PLAIN["locks"]) -> Modes:
+    def of(options: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
         """Return the lock modes, commit protocols and read sources that a run's options ask for.
 
         ``usual_locks`` is the workload's default lock mode. ``mixed`` means those that the driver has.
@@ -56,7 +56,7 @@ class Modes(msgspec.Struct, frozen=True):
             chosen(options.commit, MIXED_COMMITS),
             chosen("follower" if options.reader else options.read_from, get_args(ReadFrom)),
             round(options.staleness_s * 1000),
-            not options.simulated and options.used_library != "tikv-client",
+            not options.simulated and options.used_library != "tikv-client" and not options.through_tidb,
             bool(options.reader),
             varies=options.cluster_choice.sql and not options.steady,
             at_safe_ts=options.read_from == SAFE_TS,

@@ -146,7 +146,7 @@ def read_hosts(path: Path) -> HostsFile:
                 raise UsageError(
                     f"{where}{seen[what]} and {name} have the same {'server' if what is server else 'port'}"
                 )
-    _check_sql_access(file, where)
+    _check_sql_access(file, content, where)
     for name, fault in faults.items():
         require_names("node", filter(None, (fault.on, *fault.stops)), nodes, f"{where}[faults.{name}]: ")
         if not fault.start.strip() or not fault.verify.strip():
@@ -154,10 +154,12 @@ def read_hosts(path: Path) -> HostsFile:
     return file
 
 
-def _check_sql_access(file: HostsFile, where: str) -> None:
+def _check_sql_access(file: HostsFile, given: Collection[str], where: str) -> None:
     for key, name in (("tidb-database", file.tidb_database or "unused"), ("tidb-user", file.tidb_user)):
         if not re.fullmatch(r"[\w.-]{1,64}", name, re.ASCII):  # without the value, which may have a password
             raise UsageError(f"{where}{key} must be a plain name; a password belongs in MYSQL_PWD or ~/.my.cnf")
+    if not file.tidb_database and ("tidb-database" in given or "tidb-user" in given):
+        raise UsageError(f"{where}name a database in tidb-database, or remove that key and tidb-user to bypass TiDB")
     if file.tidb_database and not file.tidb_addresses():
         raise UsageError(f'{where}tidb-database needs a node with role = "tidb"')
 

@@ -1,7 +1,6 @@
 """The DDL owner, as the status ports of TiDB show it."""
 
 import asyncio
-from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -18,10 +17,7 @@ class Tidbs(dict):
 
     def __init__(self, *states):
         self.states = {f"tidb{number}": state for number, state in enumerate(states, start=1)}
-        super().__init__({name: SimpleNamespace(name=name, host=SimpleNamespace(address=name)) for name in self.states})
-
-    def of(self, _role):
-        return list(self.values())
+        super().__init__({name: f"{name}:10080" for name in self.states})
 
     def http_client(self, _timeout_s):
         return httpx.AsyncClient(transport=httpx.MockTransport(self.answer))

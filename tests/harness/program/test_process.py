@@ -110,15 +110,18 @@ def test_the_output_has_a_bound_and_keeps_both_ends(log):
     assert log.stat().st_size < HEAD_BYTES + 10 * TAIL_LINES + 1000
 
 
-def test_the_output_has_no_known_credential(log):
+def test_the_output_has_no_known_credential(log, tmp_path):
+    (tmp_path / ".my.cnf").write_text('[client]\nuser = app\npassword = "eighth8"\n')
     command = (
         'PGPASSWORD=first1 echo first1 --token second2 -pthird3 "$MY_API_KEY" fifth5 /where/it/runs root:sixth6@tcp; '
-        "echo second2 third3; printf 'secret=%s\\n' $((7000 + 777))"
+        "echo second2 third3 eighth$((4 + 4)); printf 'secret=%s\\n' $((7000 + 777))"
     )
     variables = {"MY_API_KEY": "fourth4", "DATABASE": "mysql://app:fifth5@db/pay", "PWD": "/where/it/runs"}
-    assert ran(command, log, **variables) == ("exit", 0)
+    assert ran(command, log, HOME=str(tmp_path), **variables) == ("exit", 0)
     text = log.read_text()
     assert [
-        word for word in ("first1", "second2", "third3", "fourth4", "fifth5", "sixth6", "7777") if word in text
+        word
+        for word in ("first1", "second2", "third3", "fourth4", "fifth5", "sixth6", "7777", "eighth8")
+        if word in text
     ] == []
     assert "/where/it/runs" in text

@@ -10,6 +10,7 @@ from quorumquake.checkers.kinds import RW_REGISTER
 from quorumquake.checkers.leaks.checker import standing_of
 from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.cluster.hosts.disks import ServerDisks
+from quorumquake.harness.campaigns.announcements import cluster_words
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
@@ -42,6 +43,7 @@ def spec_of(workload="bank", **options):
         ({"backups": True}, "--backups"),
         ({"workload": "raw"}, "raw"),
         ({"workload": "table"}, "table"),
+        ({"workload": "storm", "nemesis": "kill"}, "--tidb"),
     ],
 )
 def test_what_cannot_go_through_sql_is_refused(options, named):
@@ -62,6 +64,15 @@ def test_a_deep_run_names_the_faults_that_it_lacks():
     assert "SQL" in plan.skipped_faults["requests"]
     assert {"raft", "schedule"} <= set(plan.spec.nemesis)
     assert plan.spec.tidb_servers == ("tidb1", "tidb2")
+
+
+def test_each_replica_leads_before_it_is_compared_because_sql_cannot_choose_one():
+    assert not plan_run(spec_of("replicas")).workload.modes.reads_replicas
+    assert plan_run(spec_of("replicas", tidb=0)).workload.modes.reads_replicas
+
+
+def test_a_suite_names_each_release_of_tidb():
+    assert "pingcap/tidb at v1 and v2)" in cluster_words([spec_of(version="v1", upgrade_to="v2")])
 
 
 def judged(*completions):

@@ -10,9 +10,11 @@ import yaml
 from quorumquake.cluster.facilities import facilities_of, notes_of
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.tikv.settings.values import each_setting
+from quorumquake.cluster.tikv_in_docker import restore
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.fuzz.command import read_fuzz_options
 from quorumquake.harness.gate.lockstep import plan_lockstep
+from quorumquake.harness.history.kept_data import KeptData, KeptNode
 from quorumquake.harness.run.binaries import with_images
 from quorumquake.harness.run.clusters import make_cluster, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -204,9 +206,21 @@ def test_a_hosts_file_sends_the_workload_through_tidb_only_if_it_names_a_databas
     [
         (f'tidb-user = "root:{MARK}"\n{NODE}', "tidb-user"),
         (f'tidb-database = "qa"\n{NODE.replace("TiDB", "pd")}', "role"),
+        (f'tidb-database = ""\n{NODE}', "tidb-database"),
+        (f'tidb-user = "tester"\n{NODE}', "tidb-database"),
     ],
 )
 def test_a_hosts_file_with_a_password_or_without_a_tidb_is_refused(write, text, key):
     with pytest.raises(UsageError, match=key) as raised:
         read_hosts(write(text))
     assert MARK not in str(raised.value)
+
+
+def test_restored_data_gets_new_tidb_servers_only_on_request_and_at_free_addresses():
+    nodes = (KeptNode("pd1", "pd", "198.18.0.2", "pd", "v8"), KeptNode("kv2", "tikv", "198.18.0.4", "tikv", "v8"))
+    kept = KeptData(subnet="198.18.0.0/24", nodes=nodes)
+    assert [node.name for node in restore._layout("r", kept, {}).nodes] == ["pd1", "kv2"]
+    layout = restore._layout("r", kept, {"tidb": 2})
+    assert [node.role for node in layout.nodes] == ["pd", "tikv", "tidb", "tidb"]
+    assert len({node.address for node in layout.nodes}) == 4
+    assert layout.image("tidb") == "pingcap/tidb:v8"
