@@ -3,7 +3,7 @@
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -47,7 +47,11 @@ def qualification(agenda: Agenda, topology: Deployment | None, present: str, lac
     runs = [run for done in own for run in done.runs.values()]
     folders = _folders([done for done in own if done.step.topic != "upgrade"])
     checks = [_check(done, agenda) for done in agenda.done]
-    left_s = sum(check.needs_s for check in checks)
+
+    def budget_for(wanted: Iterable[Check]) -> float:
+        left_s = sum(check.needs_s for check in wanted)
+        return left_s and _MARGIN * (left_s + agenda.ending_s)
+
     result = Qualification(
         decision="passed",
         code=ExitCode.VALID,
@@ -65,7 +69,8 @@ def qualification(agenda: Agenda, topology: Deployment | None, present: str, lac
         not_required=list(lacking),
         budget_s=agenda.budget_s,
         took_s=agenda.spent_s,
-        more_s=left_s and _MARGIN * (left_s + agenda.ending_s),
+        more_s=budget_for(checks),
+        decide_s=budget_for(check for check in checks if check.is_required),
     )
     if not (deciding := result.deciding):
         return result
@@ -92,6 +97,7 @@ def _check(done: Done, agenda: Agenda) -> Check:
     drills = [each.drill for each in done.conclusions.values() if isinstance(each, DrillConclusion)]
     promises = [row for each in done.conclusions.values() if isinstance(each, PromiseTable) for row in each.rows]
     lacks_time = done.state == NOT_TESTED and not step.why_not and not done.is_whole
+    failed = [run for run in runs if run.code == ExitCode.ANOMALY]
     remarks = [
         *(f"an attempt had no verdict: {printable(reason, _REASON)}" for reason in done.attempts),
         *(phrase for run in runs for phrase in run.assumed),
@@ -106,6 +112,7 @@ def _check(done: Done, agenda: Agenda) -> Check:
         step.is_required,
         done.state,
         reason="" if done.state == "passed" else printable(_reason(done, has_stopped=agenda.has_stopped), 2 * _REASON),
+        is_known=bool(failed) and all(map(known_bugs_in, failed)),
         needs_s=agenda.expected_s(step) if lacks_time else 0.0,
         through="TiDB" if step.has_tidb else "",
         operations=sum(run.effort.ok for run in runs if run.effort),
@@ -133,15 +140,17 @@ def _reason(done: Done, *, has_stopped: bool) -> str:
     if done.is_suspicious and done.state != "failed" and worst and worst.code == ExitCode.INTERRUPTED:
         return "It was cut off after it had seen something that may be wrong; `quorumquake report` shows its run."
     if worst is None or (done.code == ExitCode.VALID and not done.is_whole):
-        return "The qualification ended at its first failure." if has_stopped else "The budget had no room for it."
+        return "The qualification ended at its first failure." if has_stopped else "The budget was too short."
     if worst.code == ExitCode.INTERRUPTED:
         is_cut_off = any(run.headline == CUT_OFF for run in runs)
         return "It was cut off to keep the budget." if is_cut_off else "The command was interrupted."
-    known = dict.fromkeys(each.recognised.sentence for each in worst.findings if each.recognised)
+    bugs = (each.recognised for each in worst.findings if each.recognised)
+    known = dict.fromkeys(f'See the known bug "{bug.title}": this {bug.brief}.' for bug in bugs)
+    if known_bugs_in(worst):
+        return " ".join([f"{worst.headline}.", *known, "To accept that, continue with --resume and --only-new."])
     summary = printable(worst.summary, _REASON).removesuffix(".")
     head = "" if worst.headline in summary or isinstance(worst, PromiseTable) else f"{worst.headline}. "
-    advice = ["To accept what is known, continue with --resume and --only-new."] if known_bugs_in(worst) else []
-    return " ".join([*known, *advice, f"{head}{summary}."])
+    return " ".join([f"{head}{summary}.", *known])
 
 
 def _accepted(runs: Sequence[RunOutcome]) -> Iterator[str]:

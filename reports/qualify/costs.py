@@ -19,7 +19,7 @@ def costs(result: Qualification) -> list[Block]:
     """Return the table of the required failures and of those that went badly, and a sentence on the others."""
     first, others = _parted(result)
     if not first and not others:
-        return [Paragraph("No failure was measured.")]
+        return [Paragraph("Unknown: no drill came to its end.")]
     limits = [limit for check, _ in (*first, *others) if check.drill for limit in check.drill.limits]
     through = ", through TiDB" if any(check.through for check, _ in first) else ""
     caption = [

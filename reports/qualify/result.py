@@ -21,6 +21,7 @@ class Check(msgspec.Struct, frozen=True):
     Attributes:
         state: ``unknown`` if a run saw something that may be wrong; ``not tested`` if it only did too little.
         reason: why it has not passed, in a sentence or two.
+        is_known: whether known bugs explain all anomalies that have failed it.
         needs_s: the time that it would take, if only the budget or an interruption has kept it from a verdict.
         through: ``TiDB`` if the clients used SQL.
         operations: how many succeeded.
@@ -36,6 +37,7 @@ class Check(msgspec.Struct, frozen=True):
     is_required: bool
     state: State
     reason: str = ""
+    is_known: bool = False
     needs_s: float = 0.0
     through: str = ""
     operations: int = 0
@@ -63,6 +65,7 @@ class Qualification(msgspec.Struct, frozen=True, kw_only=True):
         not_required: what the shipped plan requires, and this edited one does not.
         took_s: the time of all commands that worked on it. ``budget_s`` is that of the last one.
         more_s: the budget with which ``--resume`` would test all that was left out for lack of time.
+        decide_s: likewise for the required steps.
     """
 
     decision: Literal["passed", "failed", "not enough evidence"]
@@ -82,6 +85,7 @@ class Qualification(msgspec.Struct, frozen=True, kw_only=True):
     budget_s: float = 0.0
     took_s: float = 0.0
     more_s: float = 0.0
+    decide_s: float = 0.0
 
     @property
     def is_simulated(self) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorumquake.harness.core.grouping import group_by
-from quorumquake.harness.core.text import abridged, count, listed, lower_first
+from quorumquake.harness.core.text import abridged, count, listed
 from quorumquake.harness.records.bug_conditions import Concern
 from quorumquake.harness.records.release_bugs import bug_list
 from quorumquake.reports.document.model import (
@@ -75,14 +75,14 @@ def _headline(result: Qualification) -> str:
         planted = f" with the planted bug {result.planted}" if result.planted else ""
         verb = "gave not enough evidence" if result.decision == "not enough evidence" else result.decision
         return f"No TiKV was tested: a simulation{planted} {verb}"
+    subject = f"{'TiDB over ' if any(check.through for check in result.checks) else ''}TiKV {result.release}"
     if result.decision == "passed":
         accepted = f", with {count(len(result.accepted), 'accepted bug')}" if result.accepted else ""
-        return f"TiKV {result.release} passed{accepted}"
-    return (
-        f"TiKV {result.release} failed"
-        if result.decision == "failed"
-        else f"Not enough evidence on TiKV {result.release}"
-    )
+        return f"{subject} passed{accepted}"
+    if result.decision == "failed":
+        is_known = all(check.is_known for check in result.deciding if check.state == "failed")
+        return f"{subject} failed{' for a known bug' if is_known else ''}"
+    return f"Not enough evidence on {subject}"
 
 
 def _lead(result: Qualification) -> str:
@@ -113,15 +113,15 @@ def _reasons(result: Qualification) -> Iterator[Note]:
     for first, *others in groups[:_REASONS]:
         is_bad = first.state != NOT_TESTED
         subject = (
-            f"{first.name}, the test that {lower_first(first.title)}"
-            if is_bad
-            else "; ".join(check.name for check in (first, *others))
+            f'the test "{first.title}" ({first.name})' if is_bad else "; ".join(each.name for each in (first, *others))
         )
         name = {"failed": "failed", "unknown": "doubt"}.get(first.state, "missing")
         yield Note(name, [_linked(first, subject), f". {first.reason}"], lines=5)
     more = [check.name for group in groups[_REASONS:] for check in group]
     more += [check.name for group in groups[:_REASONS] for check in group[1:] if check.state != NOT_TESTED]
     yield Note("likewise", Text(listed(abridged(more, _NAMES)), link="#steps"))
+    if result.decide_s and result.decision != "failed":
+        yield Note("next", f"For a decision, continue with --resume and --budget {minutes(result.decide_s)}.")
     if result.not_required:
         yield Note("edited", f"Unlike ours, this plan does not require {listed(result.not_required, 'or')}.")
     yield Note("accepted", listed(result.accepted) and f"Runs met what is known: {'; '.join(result.accepted)}.")
@@ -187,7 +187,7 @@ def _not_tested(result: Qualification) -> Iterator[Block]:
     untested = [check for check in result.checks if check.state == NOT_TESTED]
     if late := [check for check in untested if check.needs_s]:
         advice = f". To test them, continue with --resume and --budget {minutes(result.more_s)}."
-        yield Fact("not run", [Text(_counted(late), link="#steps"), advice])
+        yield Fact("unfinished", [Text(_counted(late), link="#steps"), advice])
     others = [check.name for check in untested if not check.needs_s and check.runs]
     yield Fact("no verdict", Text(listed(others), link="#steps"))
     impossible = [check for check in untested if not check.needs_s and not check.runs]

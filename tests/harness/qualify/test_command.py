@@ -139,6 +139,7 @@ def test_the_budget_is_kept_on_any_machine_and_the_result_says_what_ran(gate, ma
     assert has_core == (slowness < 3 and minutes > 5)
     assert (code, stored()["decision"]) == ((0, "passed") if has_core else (3, "not enough evidence"))
     assert "--resume" in first_page()
+    assert ("For a decision" in first_page()) != has_core
 
 
 def test_a_resumed_qualification_repeats_only_what_has_no_verdict(gate, machine):
@@ -208,7 +209,9 @@ def test_a_known_bug_is_named_when_it_fails_and_when_it_is_accepted(gate, machin
     accepted = {"known": [AcceptedAnomaly("server-crash", match.title, match.link, "", count=1)]}
     machine.changes = lambda spec, _: (accepted if spec.only_new else found) if spec.deep else None
     assert gate()[0] == ExitCode.ANOMALY
-    assert all(words in first_page().partition("differs")[0] for words in ("known bug", match.title, "--only-new"))
+    assert all(
+        words in first_page().partition("differs")[0] for words in ("failed for a known bug", match.title, "--only-new")
+    )
     machine.changes, changes = lambda *_: None, machine.changes  # the next attempt does not meet the bug
     code, out, _ = gate("--only-new", "--resume", str(LATEST))
     assert (code, "1 accepted bug" in out) == (ExitCode.VALID, True)
