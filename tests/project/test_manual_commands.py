@@ -1,6 +1,6 @@
 """The pages of the manual, followed in an empty folder, as far as they need no real server.
 
-Some pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
+The quick pages are followed, and the runs of the others are planned. QUORUMQUAKE_SEEDS=2 follows all.
 test_docs.py parses every command.
 
 tests/support/manual.py says how a page is read.
@@ -34,7 +34,21 @@ def can_run(step: Command | Block) -> bool:
 
 
 PAGES = sorted(page.name for page in manual.DOCS.glob("*.md") if any(map(can_run, manual.steps(page.name))))
-FOLLOWED = ["kubernetes.md", "other-histories.md", "own-tests.md", "python.md", "tutorial.md", "write-a-driver.md"]
+FOLLOWED = [
+    "backups.md",
+    "ci.md",
+    "exit-code-4.md",
+    "faults.md",
+    "kubernetes.md",
+    "other-histories.md",
+    "own-tests.md",
+    "python.md",
+    "scenarios.md",
+    "tutorial.md",
+    "workloads.md",
+    "write-a-driver.md",
+    "zones.md",
+]
 SEEDING = {"--seed", "--seeds", "--scenario", "--resume"}
 RESULTS = ("runs/", "short.toml", "junit.xml")  # a dry run does not write these
 
