@@ -181,7 +181,8 @@ class Deep(Feature, TunesElections, RaisesSafePoint, TriesModes, NeedsSettling, 
             missed.append("garbage collection")
         in_summary = coverage.get(NEVER_VERIFIED, ())
         added = [name for name in FaultChoice.of(self.spec).wanted_additions if name not in in_summary]
-        missed += [f"fault {name}" for name in added if not coverage.get("faults", {}).get(name, {}).get("verified")]
+        unverified = [name for name in added if not coverage.get("faults", {}).get(name, {}).get("verified")]
+        missed += [f"fault of the kind {name}" for name in unverified]
         if missed:
             results.warnings.append(f"this deep run had no {either(missed)}")
         if self._keeps_settings:
