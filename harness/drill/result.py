@@ -78,11 +78,12 @@ def planned_result(specs: Sequence[RunSpec], page: Path, of_files: Mapping[str, 
     """
     spec = specs[0]
     releases = " to ".join(spec.releases) if spec.docker else ""
+    cluster = tested_cluster(spec.cluster).removeprefix(" on ") + (" with TiDB" if spec.through_tidb else "")
     planted = planted_words([planted_bug(spec.bug, spec.workload_options)])
     return DrillResult(
         code=ExitCode.UNKNOWN,
         headline="",
-        tested=tested_cluster(spec.cluster).removeprefix(" on ") + (releases and f" ({releases})") + planted,
+        tested=cluster + (releases and f" ({releases})") + planted,
         is_simulated=spec.simulated,
         folder=str(page.parent),
         page=str(page),

@@ -148,7 +148,7 @@ def _not_covered(repeats: int, *, has_disasters: bool) -> list[str]:
     return [
         "Other hardware, settings, loads or amounts of data. A cluster with more regions can take longer to fail over.",
         f"Failures, and combinations of failures, that no row of the table has{recoveries}.",
-        "TiDB, load balancers and your application. Their own timeouts and retries add to an outage.",
+        "Your application, load balancers, and TiDB if the tested cluster had none. Their retries add to an outage.",
         "The time that people need to notice and repair a failure.",
         f"{chance if repeats < 2 else rare} A drill without a loss does not prove that none can happen.",
     ]
