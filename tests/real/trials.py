@@ -262,6 +262,11 @@ TRIALS = {
         "--set global.tidb_enable_metadata_lock=OFF --nemesis partition,kill --time-limit 60",
         needs=(tidb,),
     ),
+    "tidb-reads": OnTidb(
+        f"quorumquake run register {_ON_TIDB} --commit one-phase --read-from mixed --staleness 50ms "
+        "--workload-opt keys=3 --workload-opt read_share=60 --nemesis partition,pause --time-limit 60",
+        needs=(tidb,),
+    ),
     "tidb-upgrade": OnTidb(
         f"quorumquake run append {_ON_TIDB} --pd 1 --nemesis pause --time-limit 140", needs=(tidb, second_version)
     ),
