@@ -59,6 +59,7 @@ nav:
       - deep-runs.md
       - tidb.md
       - schema-changes.md
+      - schema-repeats.md
       - topology.md
       - zones.md
       - guarantees.md

@@ -9,6 +9,7 @@ from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.records.schema.entries import GROUPS, SCHEMA
 from quorumquake.workloads.bank import Bank
 
+REPLACES: Final = "replaces"
 _ALL: Final = "all"
 
 
@@ -27,6 +28,7 @@ class Schema(Bank):
     OPTIONS = (
         WorkloadOption("changes", _ALL, f"the changes to draw, joined by +: {', '.join(GROUPS)}"),
         WorkloadOption("episode", 0, "plays only the episode of this number, again and again"),
+        WorkloadOption(REPLACES, "on", "whether writers also send REPLACE while partitions change", ("on", "off")),
         *(option for option in Bank.OPTIONS if option.name in ("accounts", "total", "max_transfer", "read_share")),
     )
 

@@ -22,9 +22,10 @@ from quorumquake.harness.records.schema.shape import (
 )
 
 LIST_PANIC: Final = "list-partition-panic"
+REPLACE_DUPLICATE: Final = "replace-false-duplicate"
 _EARLY: Final = (QUEUED, "delete only", "write only", "write reorganization")
 _LATE: Final = ("delete reorganization", "public", "done")  # the backfill is complete, and readers use its result
-_NO_ROW_FOR_ENTRY: Final = 8133  # a read of an index
+_NO_ROW_FOR_ENTRY: Final = 8133  # a statement that reads through an index
 _OF_ROWS: Final = ("rows-differ", "ways-differ", "wrong-count")
 
 
@@ -93,7 +94,7 @@ def _read_new_partitions_at_old_snapshot(case: _Case) -> bool:
 
 def _read_new_index_at_old_snapshot(case: _Case) -> bool:
     """TiDB hides the new index only from a transaction that began before the job."""
-    lacks_row = case.statement.code == _NO_ROW_FOR_ENTRY and bool(case.way)
+    lacks_row = case.statement.code == _NO_ROW_FOR_ENTRY and isinstance(case.statement.intent, Read | Write)
     return (case.flaw.name in _OF_ROWS or lacks_row) and any(
         case.begin.end >= job.statement.start and case.spans_backfill(job) and case.may_use(name, index)
         for job in case.jobs
@@ -164,7 +165,7 @@ _CAUSES: Final[frozendict[str, Callable[[_Case], bool]]] = frozendict({
     "cached-partition": _used_plan_of_other_partition,
     LIST_PANIC: _located_list_partition,
     "id-after-rename": _generated_id_after_rename,
-    "replace-false-duplicate": _kept_copy_in_new_partition,
+    REPLACE_DUPLICATE: _kept_copy_in_new_partition,
 })
 PROVABLE: Final = tuple(_CAUSES)
 

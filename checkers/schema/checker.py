@@ -2,7 +2,8 @@
 
 import math
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -128,6 +129,7 @@ class SchemaChecker:
     def judge(self, faults: Sequence[InjectedFault]) -> Verdict:
         """Judge the record. Raises UnusableRecord."""
         found, tally, doubts, uncreated = FoundAnomalies(), Tally(), list[str](), ""
+        repeats, causes = list[Callable[[], None]](), set[tuple[str, str]]()
         for episode in read_episodes(self._entries):
             why = episode.end.why if episode.end else "its record has no end"
             if why.startswith(NOT_CREATED):
@@ -138,10 +140,19 @@ class SchemaChecker:
                 for flaw, cause in flaws_of(episode, faults):
                     text = f"{flaw.what}{when(episode, flaw.statement)}. {' '.join(details(episode, flaw))}"
                     facts = Facts(kind=cause, nodes=(flaw.statement.node,), message=flaw.statement.error)
-                    found.add_timed(flaw.name, text, flaw.statement.start, flaw.statement.end, facts=facts)
+                    add = partial(
+                        found.add_timed, flaw.name, text, flaw.statement.start, flaw.statement.end, facts=facts
+                    )
+                    if (flaw.name, cause) in causes:
+                        repeats.append(add)
+                    else:
+                        add()
+                    causes |= {(flaw.name, cause)} if cause else set()
                 tally.episodes += not why.startswith(NOT_CREATED)
                 tally.complete += not why and any(isinstance(each.intent, Verify) for each in episode.statements)
                 tally.add(episode, faults)
+        for add in repeats:  # only the first anomalies of a name are explained, and a frequent bug must hide no other
+            add()
         lack = self._why_too_little(tally, uncreated)
         figures = msgspec.to_builtins(tally) | {MEASURED: tally.summary()}
         return found.verdict(

@@ -123,12 +123,14 @@ class _Review:
 
     def _duplicate(self, statement: Statement, old: Sequence[Row], new: Sequence[Row]) -> Flaw | None:
         """Return a flaw unless another row may have had one of the new values of ``u``. All other keys are fresh."""
-        kept = [row.u for row in new if row not in old and row.u is not None]
-        holders = (
-            version for u in kept for version in self._ledger.holders_of(u, self._txn.begin.start, statement.end)
-        )
-        has_rival = any(version.maker is not self._txn and version.row not in old for version in holders)
-        if has_rival or len(set(kept)) < len(kept) or self._is_contested(statement, old):
+        during = self._txn.begin.start, statement.end
+        for row in (row for row in new if row.u is not None):
+            holders = [each.row for each in self._ledger.holders_of(row.u or 0, *during) if each.maker is not self._txn]
+            # TiDB checks a shared value row by row, or at COMMIT. So a row counts even if the transaction replaces it.
+            twins = [other for other in (*old, *new) if other.u == row.u and (row.u or 0) < 0 and other is not row]
+            if any(other not in old for other in holders) or any(other.id != row.id or not row.id for other in twins):
+                return None
+        if self._is_contested(statement, old):
             return None
         return false_duplicate(statement, _verb(statement))
 

@@ -39,6 +39,8 @@ def sort_of(anomaly: Anomaly) -> str:
     checkers = ANOMALIES[anomaly.name].checkers if anomaly.name in ANOMALIES else ""
     if checkers == "change-feed":
         return "a wrong change feed"
+    if checkers == "schema":  # its episodes are independent, and one run meets several bugs
+        return anomaly.about.kind or anomaly.name
     return anomaly.name if checkers in _OF_OTHER_MATTERS or failing_option(anomaly.name) else WRONG_DATA
 
 

@@ -33,7 +33,7 @@ from quorumquake.reports.bug_report.facts import issue_facts
 from quorumquake.reports.bug_report.known_bugs import known_advice
 from quorumquake.reports.bug_report.markdown import IssueFacts, issue_text
 from quorumquake.reports.bug_report.program import program_anomaly, program_facts, program_tracker
-from quorumquake.reports.bug_report.trackers import TIKV, Tracker, tracker_of
+from quorumquake.reports.bug_report.trackers import TIDB, TIKV, Tracker, tracker_of
 from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
 from quorumquake.reports.index.page import find_runs
 from quorumquake.reports.run.story import build_story
@@ -195,6 +195,8 @@ def _write_from_copy(
     facts = announcer.with_own_title(issue_facts(copy, spec, results, cleaned))
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
+    for name, text in facts.scripts.files().items() if facts.scripts else ():
+        copy.add(name, text)
     _write_files(copy, facts, None if anomaly.rule else story, tracker, out)
     may_be_known = anomaly.name == CRASH and tracker.project == TIKV.project
     versions = store_versions(cluster.get("stores")) if may_be_known else []
@@ -204,6 +206,8 @@ def _write_from_copy(
         *(f"compare the panic first: {note}" for note in known),
         tracker.advice(),
     ]
+    if results.workload == "schema" and tracker.project == TIDB.project and not facts.scripts:
+        advice.append(f"it has no short SQL yet: run `{command_text('shrink', source.path)}`, and then this again")
     return _Written(finding_of(cleaned), facts, advice)
 
 

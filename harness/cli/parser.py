@@ -475,6 +475,7 @@ def shrink(source: Path, **given: Any) -> ExitCode:
 
     A simulated run loses as many faults, operations and clients as possible. A run on a real TiKV is repeated on new
     clusters in Docker, with fewer kinds of faults and simpler options; the result says how often that scenario failed.
+    An episode of the workload schema becomes a few statements of SQL.
     """
     return commands.shrink(source, **given)
 

@@ -17,9 +17,10 @@ from quorumquake.harness.schema.session import RETRY_S, Session
 from quorumquake.harness.schema.stage import COLUMNS, Stage
 from quorumquake.harness.schema.writer import load
 
+CANCEL: Final = "ADMIN CANCEL DDL JOBS"
 _NO_TABLE: Final = 1146
 _BACKFILLS: Final = ((1, 1), (1, 0), (0, 0))  # distributed ingest, ingest on the owner, transactions
-_SET_BACKFILL: Final = (
+SET_BACKFILL: Final = (
     "SET GLOBAL tidb_ddl_enable_fast_reorg = {}, GLOBAL tidb_enable_dist_task = {}, "
     "SESSION tidb_ddl_reorg_batch_size = 32, SESSION tidb_ddl_reorg_worker_cnt = 1"
 )
@@ -38,6 +39,10 @@ _SLOW_PAUSE_S: Final = 1.0
 
 class Surroundings(Protocol):
     """The run around the episodes."""
+
+    def may_replace(self) -> bool:
+        """Return whether the writers may send REPLACE while partitions change."""
+        ...
 
     def is_over(self) -> bool:
         """Return whether the main phase has ended."""
@@ -60,6 +65,29 @@ async def until_done[T](attempt: Callable[[], Awaitable[T]]) -> T:
         await asyncio.sleep(RETRY_S)
 
 
+async def create_table(stage: Stage, session: Session) -> None:
+    """Create the table of a stage. Raises SqlError."""
+    await until_done(lambda: session.run("SET GLOBAL tidb_enable_check_constraint = ON"))
+    for database in DATABASES:
+        await session.run(f"CREATE DATABASE IF NOT EXISTS {database}", limit_s=None)
+    await session.run(stage.setting.create(stage.table), Change(0, "create", {**stage.shape}), limit_s=None)
+    await show_table(stage, session)
+
+
+async def show_table(stage: Stage, session: Session) -> None:
+    """Read the shape of the table, which a rename may have moved. Raises SqlError."""
+    for database in sorted(DATABASES, key=lambda name: name != stage.database):
+        try:
+            shown = await session.run(f"SHOW CREATE TABLE {database}.{stage.name}", Show(database))
+        except SqlError as error:
+            if error.code != _NO_TABLE:
+                raise
+        else:
+            stage.shape, stage.pending = shown.shape, {}
+            return
+    raise SqlError(f"no database has the table {stage.name}")
+
+
 class Changer:
     """The sessions that alter the table.
 
@@ -78,29 +106,6 @@ class Changer:
         self._jobs = Jobs(stage)
         self.session = self._sessions[0]
         self.is_unsure = False
-
-    async def create(self) -> None:
-        """Create the table. Raises SqlError."""
-        stage = self._stage
-        await until_done(lambda: self.session.run("SET GLOBAL tidb_enable_check_constraint = ON"))
-        for database in DATABASES:
-            await self.session.run(f"CREATE DATABASE IF NOT EXISTS {database}", limit_s=None)
-        await self.session.run(stage.setting.create(stage.table), Change(0, "create", {**stage.shape}), limit_s=None)
-        await self.show()
-
-    async def show(self) -> None:
-        """Read the shape of the table, which a rename may have moved. Raises SqlError."""
-        stage = self._stage
-        for database in sorted(DATABASES, key=lambda name: name != stage.database):
-            try:
-                shown = await self.session.run(f"SHOW CREATE TABLE {database}.{stage.name}", Show(database))
-            except SqlError as error:
-                if error.code != _NO_TABLE:
-                    raise
-            else:
-                stage.shape, stage.pending = shown.shape, {}
-                return
-        raise SqlError(f"no database has the table {stage.name}")
 
     async def audit(self) -> None:
         """Audit the table between two changes. Raises SqlError."""
@@ -161,7 +166,7 @@ class Changer:
         changes = [
             (Change(next(self._numbers), clause.kind, clause.edits, group), clause.sql) for group, clause in drawn
         ]
-        backfill = _SET_BACKFILL.format(*draw.choice(_BACKFILLS))
+        backfill = SET_BACKFILL.format(*draw.choice(_BACKFILLS))
         cancel_at = draw.between(1, _STEPS) if draw.chance(1, 6) else None
         fault_at = draw.between(1, _STEPS) if draw.chance(7, 8) else None
         is_held = draw.chance(7, 8)
@@ -181,7 +186,7 @@ class Changer:
             self._jobs.flush()
         outcomes = await until_done(lambda: self._jobs.outcomes(sent))
         self.is_unsure = any(not (outcome.state or sent[outcome.change].result()) for outcome in outcomes)
-        await until_done(self.show)
+        await until_done(lambda: show_table(stage, self.session))
         stage.pause_s = 0
         stage.note("change")
 
@@ -210,7 +215,7 @@ class Changer:
                     return
                 if cancel_at and jobs.ids and stage.events["step"] - steps >= cancel_at:
                     cancel_at = None
-                    await jobs.session.run(f"ADMIN CANCEL DDL JOBS {max(jobs.ids.values())}")
+                    await jobs.session.run(f"{CANCEL} {max(jobs.ids.values())}")
             age = stage.servers.clock.now() - began
             if age > _SLOW_NS or self._around.is_over():
                 holding.cancel()

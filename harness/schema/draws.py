@@ -33,7 +33,8 @@ _KEYS: Final = (
     (BY_ID, Index(("id",), is_unique=True)),
     (BY_ID, Index(("id",))),
 )
-_WEIGHTS: Final = frozendict(index=3, column=2, partitions=4)  # of groups; the others have 1
+_ID_CACHES: Final = ("", "AUTO_ID_CACHE 100", *["AUTO_ID_CACHE 1"] * 2)  # half for each of TiDB's two allocators
+_WEIGHTS: Final = frozendict(index=3, column=2, partitions=4, rename=2)  # of groups; the others have 1
 
 
 class Setting(NamedTuple):
@@ -50,12 +51,12 @@ class Setting(NamedTuple):
     shape: Shape
     key: Index
     options: str
-    size: int
-    has_nulls: bool
-    has_twins: bool
-    writers: int
-    first_server: int
-    groups: Sequence[str]
+    size: int = 0
+    has_nulls: bool = False
+    has_twins: bool = False
+    writers: int = 0
+    first_server: int = 0
+    groups: Sequence[str] = ()
 
     def create(self, table: str) -> str:
         """Return the statement that creates the table."""
@@ -93,7 +94,7 @@ def draw_setting(draw: Stream, groups: Sequence[str], name: str) -> Setting:
     shape |= dict(_draw_index(draw, shape) for _ in range(draw.below(3)))
     if draw.chance(1, 4):
         shape[f"check_{name}"] = Check("p", 0)  # such a name must be unique in the database
-    caches = ("", "AUTO_ID_CACHE 1", "AUTO_ID_CACHE 100") if generated == "AUTO_INCREMENT" else ("",)
+    caches = _ID_CACHES if generated == "AUTO_INCREMENT" else ("",)
     return Setting(
         shape,
         key,

@@ -11,7 +11,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.schema.entries import NOT_CREATED, SCHEMA, STALL_NS, End, Read, Row, Start, Verify
 from quorumquake.harness.schema.auditor import keep_auditing
-from quorumquake.harness.schema.changer import Changer, Surroundings, until_done
+from quorumquake.harness.schema.changer import Changer, Surroundings, create_table, show_table, until_done
 from quorumquake.harness.schema.draws import PLACES, draw_setting
 from quorumquake.harness.schema.session import RETRY_S, Servers
 from quorumquake.harness.schema.stage import COLUMNS, Stage
@@ -67,12 +67,12 @@ async def _act(stage: Stage, around: Surroundings) -> str:
     # Explicit IDs may collide with generated ones, so they are negative.
     rows = [Row(-serial, serial, draw.below(PLACES), _BALANCE, serial) for serial in serials]
     try:
-        await changer.create()
+        await create_table(stage, changer.session)
         await load(changer.session, stage.table, rows)
     except SqlError as error:
         await asyncio.sleep(RETRY_S)
         return f"{NOT_CREATED}: {error}"
-    stage.rows = {row.id: row for row in rows}
+    stage.rows, stage.may_replace = {row.id: row for row in rows}, around.may_replace()
     async with asyncio.TaskGroup() as tasks:
         for at in range(stage.setting.writers):
             tasks.create_task(Writer(stage, f"writer-{at + 1}", at).run())
@@ -104,7 +104,7 @@ async def _last_audit(stage: Stage, around: Surroundings, changer: Changer) -> s
     failures = 0
     while True:
         began = clock.now()
-        await until_done(changer.show)
+        await until_done(lambda: show_table(stage, session))
         try:
             await changer.audit()
             if stage.side:

@@ -3,12 +3,12 @@
 import contextlib
 import itertools
 from collections.abc import AsyncIterator, Mapping
-from functools import partial
 from typing import Any, Final, cast
 
+from quorumquake.checkers.schema.causes import REPLACE_DUPLICATE
 from quorumquake.checkers.schema.checker import SchemaChecker
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError, describe
 from quorumquake.harness.core.generators import each, later, observed, phases
 from quorumquake.harness.core.interfaces import Checker, Context, Generator, Workload
@@ -18,12 +18,11 @@ from quorumquake.harness.feature import CheckCase, Phase, StopMode
 from quorumquake.harness.feature.rare_hooks import LimitsSafePoint
 from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.schema.entries import GROUPS, SCHEMA, SCHEMA_RECORD
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.nemesis.executor.executor import Executor
-lazy from quorumquake.cluster.sql import mysql
-lazy from quorumquake.cluster.tidb.table import find_servers
 lazy from quorumquake.harness.schema.episode import play
-lazy from quorumquake.harness.schema.session import Servers
-lazy from quorumquake.workloads.schema import Schema
+lazy from quorumquake.harness.schema.session import Servers, connectors_of
+lazy from quorumquake.workloads.schema import REPLACES, Schema
 
 _POLL_NS: Final = 100 * MILLISECOND
 
@@ -43,8 +42,18 @@ class SchemaEpisodes(RecordedCheck, LimitsSafePoint):
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
-        del given
-        return {"time-limit": 300.0, "concurrency": 4, "rate": 6} if workload == SCHEMA else {}
+        if workload != SCHEMA:
+            return {}
+        version = given.get("tidb-version") or given.get("version", SERVERS["version"].default)
+        avoids = given.get("only-new") and shipped_findings()[REPLACE_DUPLICATE].is_expected_in(version)
+        load = {"time-limit": 300.0, "concurrency": 4, "rate": 6}
+        return load | ({"workload-opt": {REPLACES: "off"}} if avoids else {})
+
+    def notes(self) -> list[str]:
+        if self.spec.only_new and self.spec.workload_options.get(REPLACES) == "off":
+            link = shipped_findings()[REPLACE_DUPLICATE].link
+            return [f"untested, because of a known bug: REPLACE while partitions change ({link})"]
+        return []
 
     def refuse(self, workload: Workload) -> None:
         del workload
@@ -61,8 +70,7 @@ class SchemaEpisodes(RecordedCheck, LimitsSafePoint):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        servers = await find_servers(self.run.cluster)
-        self._connectors = {name: partial(mysql.connect, to.url, to.proxy, "") for name, to in servers.items()}
+        self._connectors = await connectors_of(self.run.cluster)
         yield
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
@@ -116,6 +124,9 @@ class SchemaEpisodes(RecordedCheck, LimitsSafePoint):
         return min(ts, self._safe_point)
 
     # What the episodes ask of the run; see ``Surroundings``.
+
+    def may_replace(self) -> bool:
+        return self.spec.workload_options.get(REPLACES) != "off"
 
     def is_over(self) -> bool:
         return self._is_main_over or self._clock.now() >= self.spec.time_limit_ns

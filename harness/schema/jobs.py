@@ -57,6 +57,7 @@ class Jobs:
 
     Attributes:
         ids: the ID of each job that was in the queue at the last look, by its change.
+        version: the newest version of the schema that one of them was seen to wait at.
     """
 
     def __init__(self, stage: Stage) -> None:
@@ -66,6 +67,7 @@ class Jobs:
         self._states: dict[int, State] = {}
         self._versions: object = None
         self.ids: dict[int, int] = {}
+        self.version = 0
 
     def marked(self, sql: str, change: int) -> str:
         """Return the statement of a change with its comment."""
@@ -77,6 +79,7 @@ class Jobs:
         began = clock.now()
         found = {change: (job, row[1]) for row in await self.session.look(_QUEUE) for change, job in self._own(row[0])}
         self.ids = {change: job.id for change, (job, _) in found.items()}
+        self.version = max([self.version, *(version for _, version in found.values() if isinstance(version, int))])
         states = {change: job.words() for change, (job, _) in found.items()}
         self.flush([change for change, old in self._states.items() if old.state != states.get(change)])
         for change, state in states.items():  # the answer was true at some moment of the query
@@ -86,6 +89,10 @@ class Jobs:
         if states and versions != self._versions:
             self._stage.note("step")
         self._versions = versions
+
+    def state_of(self, change: int) -> str:
+        """Return the state of a change's job at the last look; empty if it was not in the queue."""
+        return self._states[change].state if change in self._states else ""
 
     def flush(self, changes: Collection[int] | None = None) -> None:
         """Record the last states of these changes, or of all."""

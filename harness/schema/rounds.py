@@ -14,7 +14,7 @@ from quorumquake.harness.records.schema.entries import SCHEMA
 from quorumquake.harness.run.plan import spec_of
 
 _OWNER: Final = "ddl-owner"
-_OTHER_FAULTS: Final = 2
+_OF_ALL_SERVERS: Final = ("kill", "partition", "pause")  # many others aim at the regions of the small bank
 
 
 class SchemaChanges(DeepRun):
@@ -24,6 +24,8 @@ class SchemaChanges(DeepRun):
     rank = 4
     title = "schema changes"
     shortest_s = 60
+    wanted_s = 480  # each episode draws a new table, so a new cluster adds little
+    overhead_s = 100  # with the start of TiDB, and the end of the last episode
 
     def is_only_sort(self, turn: Turn) -> bool:
         """Take every round of ``explore schema``."""
@@ -38,7 +40,8 @@ class SchemaChanges(DeepRun):
         seed = turn.stream.below(2**32)
         if "nemesis" in turn.given:
             return Recipe(SCHEMA, seed, tuple(turn.nemeses))
-        drawn = (_OWNER, *turn.stream.shuffle([name for name in turn.nemeses if name != _OWNER])[:_OTHER_FAULTS])
+        drawn = {_OWNER, *turn.stream.shuffle([name for name in turn.nemeses if name in _OF_ALL_SERVERS])[:1]}
+        drawn |= {*turn.stream.shuffle([name for name in turn.nemeses if name not in drawn])[:1]}
         return Recipe(SCHEMA, seed, tuple(name for name in turn.nemeses if name in drawn and turn.drawn % 2))
 
     def spec(self, order: RoundOrder) -> RunSpec:

@@ -2,15 +2,19 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
 
+from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.sql import mysql
 from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.cluster.sql.mysql import MysqlConnection
+from quorumquake.cluster.tidb.table import find_servers
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.records.schema.entries import Begin, Entry, Intent, Statement, Value, Where
 
@@ -18,20 +22,46 @@ PATIENCE_S: Final = 20.0  # for a statement of the load
 RETRY_S: Final = 0.5
 _CONNECT_S: Final = 5.0
 # The judge relies on these, whatever the global variables say. The fast check of tables can miss differences.
-_SETTINGS: Final = (
+SETTINGS: Final = (
     "SET transaction_isolation = 'REPEATABLE-READ', autocommit = ON, sql_mode = 'STRICT_TRANS_TABLES', "
     "tidb_guarantee_linearizability = ON, tidb_low_resolution_tso = OFF, tidb_txn_assertion_level = STRICT, "
     "tidb_enable_fast_table_check = OFF, innodb_lock_wait_timeout = 1, allow_auto_random_explicit_insert = ON"
 )
 
 
+type Connectors = Mapping[str, Callable[[], Awaitable[MysqlConnection]]]
+
+
 @dataclass(frozen=True)
 class Servers:
-    """The TiDBs of a run by name, each with the function that connects to it; the clock; and the record."""
+    """The TiDBs of a run by name, each with the function that connects to it; the clock; and the record.
 
-    connectors: Mapping[str, Callable[[], Awaitable[MysqlConnection]]]
+    With ``is_plain``, the sessions send only text, as a plain client does.
+    """
+
+    connectors: Connectors
     clock: Clock
     record: Callable[[Entry], None]
+    is_plain: bool = False
+
+
+async def connectors_of(cluster: Cluster) -> Connectors:
+    """Return the function that connects to each TiDB of a cluster that we have started."""
+    return {name: partial(mysql.connect, to.url, to.proxy, "") for name, to in (await find_servers(cluster)).items()}
+
+
+def as_text(sql: str, arguments: Sequence[int | None], prepared: list[str]) -> list[str]:
+    """Return the statements that run a prepared one in a plain client. ``prepared`` has those of the session."""
+    if not arguments:
+        return [sql]
+    is_new = sql not in prepared
+    prepared += [sql] * is_new
+    name, variables = f"s{prepared.index(sql) + 1}", [f"@v{at + 1}" for at in range(len(arguments))]
+    values = (
+        f"{each} = {'NULL' if value is None else value}" for each, value in zip(variables, arguments, strict=True)
+    )
+    run = [f"SET {', '.join(values)}", f"EXECUTE {name} USING {', '.join(variables)}"]
+    return [f"PREPARE {name} FROM '{sql}'"] * is_new + run
 
 
 class Session:
@@ -43,6 +73,7 @@ class Session:
         self._home = home
         self._prepares = prepares
         self._connection: MysqlConnection | None = None
+        self._prepared: list[str] = []
 
     @property
     def _node(self) -> str:
@@ -95,7 +126,7 @@ class Session:
         """Close the connection at once. The next statement opens another one."""
         if self._connection:
             self._connection.abort()
-        self._connection = None
+        self._connection, self._prepared = None, []
 
     async def _connect(self) -> None:
         if self._connection:
@@ -104,7 +135,7 @@ class Session:
             async with asyncio.timeout(_CONNECT_S):
                 self._connection = await self._servers.connectors[self._node]()
             self._connection.prepares = self._prepares
-            await self.run(_SETTINGS, limit_s=_CONNECT_S)
+            await self.run(SETTINGS, limit_s=_CONNECT_S)
         except (SqlError, TimeoutError) as error:
             self._move_on()
             await asyncio.sleep(RETRY_S)
@@ -121,7 +152,10 @@ class Session:
         assert connection is not None
         try:
             async with asyncio.timeout(limit_s):
-                rows = await connection.fetch(sql.replace("?", "%s"), *arguments)
+                if self._servers.is_plain:
+                    *_, rows = [await connection.fetch(text) for text in as_text(sql, arguments, self._prepared)]
+                else:
+                    rows = await connection.fetch(sql.replace("?", "%s"), *arguments)
         except TimeoutError:
             self._move_on()
             raise SqlError(f"no answer within {limit_s:g} s") from None

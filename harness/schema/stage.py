@@ -30,6 +30,7 @@ class Stage:
         side: the table that has a part of the rows after an exchange; empty if there is none.
         events: how many ``step``s the jobs have taken; how many ``change``s, ``audit``s and ``commit``s have ended.
         pause_s: the pause of each session of the load between its transactions.
+        may_replace: whether the writers may send REPLACE while partitions change.
         is_over: whether the load should end.
     """
 
@@ -47,6 +48,7 @@ class Stage:
         self.serial = itertools.count(1)
         self.events = Counter[str]()
         self.pause_s = 0.0
+        self.may_replace = True
         self.is_over = False
         self._changed = asyncio.Event()
         self._sessions: list[Session] = []

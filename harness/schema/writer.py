@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.harness.records.schema.entries import DUPLICATE, Commit, Read, Row, Write
-from quorumquake.harness.records.schema.shape import Column, parts
+from quorumquake.harness.records.schema.shape import PARTITIONS, Column, parts
 from quorumquake.harness.schema.draws import PLACES
 from quorumquake.harness.schema.session import Session, condition, marks
 from quorumquake.harness.schema.stage import COLUMNS, Stage, locate, way_of
@@ -206,6 +206,8 @@ class Writer:
 
     async def _insert(self, verb: str, old: list[Row], new: list[Row]) -> None:
         """Insert or replace rows. An INSERT with ``old`` rows is an upsert. TiDB counts a replaced row twice."""
+        if PARTITIONS in self._stage.pending and not self._stage.may_replace:
+            verb = "INSERT"
         first = 0 if new[0].id else 1
         names = Row._fields[first:]
         rows = ", ".join([marks(len(names))] * len(new))

@@ -7,5 +7,5 @@ from typing import Final
 
 # A stored run without such an option gets its default, so the default must be what the workload did before.
 ADDED_LATER: Final = frozenset({
-    "arguments", "batch", "load", "lock_runs", "min_lookups", "mistake", "scans", "whole_read_every",
+    "arguments", "batch", "load", "lock_runs", "min_lookups", "mistake", "replaces", "scans", "whole_read_every",
 })  # fmt: skip

@@ -36,6 +36,7 @@ from quorumquake.harness.stored.formats import Content
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.bug_report.redaction import without_cluster_details
 from quorumquake.reports.shrink.result import SHRUNK
+from quorumquake.reports.shrink.scripts import SCRIPTS
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
 
@@ -83,6 +84,7 @@ class CleanCopy:
         self._copy(self._clean_json, source.results, source.records, source.exits, source.origin)
         self._copy(_clean_scenario, source.scenario)
         self._copy(_clean_shrunk, source.path / SHRUNK)
+        self._copy(self._clean_json, source.path / SCRIPTS)
         self._copy(self._clean_json_lines, source.history, source.epochs / COMMON, LEADERS.path(source))
         self._copy(self._clean_json_lines, BORDERS.path(source))
         for epoch in (EpochFolder(source, number) for number in epochs):

@@ -17,6 +17,7 @@ from quorumquake.reports.bug_report.markdown import IssueFacts
 from quorumquake.reports.bug_report.steps import run_notes
 from quorumquake.reports.rules.section import rule_sentence
 from quorumquake.reports.shrink.result import SHRUNK, ShrinkResult
+from quorumquake.reports.shrink.scripts import SCRIPTS, ShrunkScripts
 from quorumquake.reports.words.run_facts import applied_command, run_facts
 from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline
 
@@ -57,6 +58,7 @@ def issue_facts(copy: CleanCopy, spec: RunSpec, results: Results, anomaly: Anoma
     machine = servers.machine or {"servers": "not recorded"}
     counts = [f"{verdict.checker}: {anomaly_counts(verdict.counts)}" for verdict in results.verdicts if verdict.counts]
     has_scenario = spec.faults is not None and SCENARIO in copy.names
+    scripts = read_if_sound(folder.path / SCRIPTS, ShrunkScripts)
     return IssueFacts(
         versions=named_lines(header | commits),
         machine=named_lines(machine | {"clients": described.versions.get("platform", "not recorded")}),
@@ -69,6 +71,8 @@ def issue_facts(copy: CleanCopy, spec: RunSpec, results: Results, anomaly: Anoma
         hides_cluster=copy.hides_cluster,
         title=_title(results, anomaly),
         known=known_sentences([anomaly, *results.anomalies(), *results.only_reported()]),
+        scripts=scripts,
+        script=scripts.of(anomaly) if scripts else None,
         notes=run_notes(spec),
         scenario=folder.scenario.read_text(encoding="utf-8") if has_scenario else "",
     )

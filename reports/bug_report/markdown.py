@@ -7,6 +7,7 @@ link, even after a backslash. Each block has a limit, and the limits add up to l
 import re
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorumquake.harness.core.broken_rule import BrokenRule
@@ -16,6 +17,7 @@ from quorumquake.reports.bug_report.steps import HARNESS
 from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Topic
 from quorumquake.reports.rules.section import message_lines
 from quorumquake.reports.shrink.result import ShrinkResult
+from quorumquake.reports.shrink.scripts import ShrunkScript, ShrunkScripts
 from quorumquake.reports.shrink.views import failure_rate_words, variant_words
 from quorumquake.reports.story.model import Step, Story, VersionTable
 from quorumquake.reports.words.advisory import rule_heading
@@ -47,6 +49,7 @@ class IssueFacts(NamedTuple):
         known: a sentence on each known bug that the finding matches or resembles.
         notes: paragraphs of Markdown for the steps. They must contain no text from the run.
         scenario: the text of the scenario, if the command needs one.
+        scripts: the SQL to which ``shrink`` has reduced the run's findings. ``script`` is that of this report.
         variant: counts the reports of one command that have this title, from 1.
     """
 
@@ -65,6 +68,8 @@ class IssueFacts(NamedTuple):
     notes: Sequence[str] = ()
     scenario: str = ""
     variant: int = 1
+    scripts: ShrunkScripts | None = None
+    script: ShrunkScript | None = None
 
     @property
     def short_title(self) -> str:
@@ -117,6 +122,14 @@ def _reproduction(facts: IssueFacts) -> list[str]:
             HARNESS,
             "These commands repeat the program:",
             command,
+        ]
+    if script := facts.script:
+        parts = [
+            f"This SQL needs nothing but a client. It {script.frequency}.",
+            _fenced(script.lines, _LARGE),
+            "The archive has it, and a shell script that opens a `mysql` client for each connection:",
+            _fenced([f"unzip {ARCHIVE} && cd run", script.command(Path())]),
+            *parts,
         ]
     if shrunk := facts.shrunk:
         kept = variant_words(shrunk.best.kinds, shrunk.best.changes)

@@ -83,6 +83,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         harm: for a new broken rule, a sentence on whether the search has shown its harm.
         steps: the length of the program that repeats it; 0 if there is none.
         doubts: as in ``Finding``.
+        found_s: for how long the rounds had tested when it first showed, without their overhead; None if unknown.
     """
 
     name: str
@@ -101,6 +102,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     harm: str = ""
     steps: int = 0
     doubts: tuple[str, ...] = ()
+    found_s: float | None = None
 
     def listed(self, *, is_planted: bool = False) -> ListedFinding:
         """Return the finding as an entry of the list of findings."""
@@ -115,6 +117,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         traits = listed([f"{shared.trait} (in {shared.valid_rounds} of {compared})" for shared in self.shared])
         facts = {
             "found in": round_numbers(self.rounds),
+            "first seen": "" if self.found_s is None else f"after {self.found_s:,.0f} s of load",
             "shared": traits and f"All these rounds had this, which is unlikely by chance: {traits}",
         }
         return ListedFinding(finding, self.code, where, self.repeat, self.folder, is_planted=is_planted, facts=facts)

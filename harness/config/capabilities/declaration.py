@@ -3,7 +3,9 @@
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Self, cast
 
-type Part = Literal["features", "proofs", "sections", "stories", "story_additions", "bands", "commands", "rounds"]
+type Part = Literal[
+    "features", "proofs", "sections", "stories", "story_additions", "bands", "commands", "rounds", "shrinkers"
+]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,6 +62,7 @@ class Declaration(NamedTuple):
         bands: functions from a run folder to rows of its timeline by name, as lists of begin, end and text.
         commands: commands of click.
         rounds: subclasses of ``Sort``, the sorts of rounds of ``explore``.
+        shrinkers: functions that shrink its own anomalies of a real run; see ``harness.shrink.real.command.Order``.
     """
 
     options: type[OptionGroup] | None = None
@@ -74,3 +77,4 @@ class Declaration(NamedTuple):
     bands: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     rounds: tuple[str, ...] = ()
+    shrinkers: tuple[str, ...] = ()

@@ -11,4 +11,5 @@ DECLARATION: Final = Declaration(
     stories=("reports.schema.story:tell_statement",),
     bands=("reports.schema.bands:job_bands",),
     rounds=("harness.schema.rounds:SchemaChanges",),
+    shrinkers=("harness.schema.shrink:shrink_episodes",),
 )

@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections import Counter
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
@@ -11,7 +12,7 @@ from quorumquake.checkers.crowding import doubted_in
 from quorumquake.checkers.known import are_allowed
 from quorumquake.checkers.run.server_exits import SERVERS as SERVERS_CHECKER
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
-from quorumquake.harness.check.findings import findings_of, only_falls_short, reported_findings
+from quorumquake.harness.check.findings import finding_of, findings_of, only_falls_short, reported_findings
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
@@ -21,6 +22,7 @@ from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.explore.rounds.groups import why_no_data
 from quorumquake.harness.explore.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.explore.rounds.release import without_lacking
@@ -201,6 +203,9 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
         permitted_loss=results.permitted_loss(),
         known=[msgspec.structs.replace(entry, anomalies=entry.anomalies[:1]) for entry in results.known],
     )
+    timed = ((each.end_ns, finding_of(each)) for each in results.anomalies() if each.end_ns is not None)
+    for time, finding in sorted(timed, key=itemgetter(0)):
+        ended.first_s.setdefault(finding.match or finding.name, max(time, 0) / SECOND)
     if ended.code == ExitCode.VALID and order.recipe.nemeses and not verified:
         ended.code = ExitCode.UNKNOWN
         ended.findings = [Finding(UNKNOWN, "no fault", "no fault of the round was verified")]

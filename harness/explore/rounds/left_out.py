@@ -109,6 +109,14 @@ TRIGGERS: Final = (
         WEAK_READS,
     ),
     Trigger("index-lookup-panic", "index lookups in the store", _RUNS, workload=TABLE, workload_option=LOOKUPS),
+    # A run proves the error of the REPLACE. If that succeeds, it may leave a copy of its row, which shows much later.
+    Trigger(
+        "replace-false-duplicate",
+        "REPLACE while partitions change",
+        _RUNS,
+        workload="schema",
+        workload_option="replaces",
+    ),
     # A run proves this panic and goes on, but any crash ends a round of programs.
     Trigger(
         "read-index-panic",
@@ -139,6 +147,8 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
     for trigger in TRIGGERS if given.get("only-new") else ():
         bug = shipped_findings()[trigger.finding]
         if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns("runs", tally.workload)):
+            continue
+        if bug.component == "TiDB" and not given.get("tidb"):
             continue
         if any(given.get(name) == value for name, value in trigger.harmless_with.items()):
             continue

@@ -44,7 +44,7 @@ def fits(sort: Sort, rounds: Sequence[Round], left_s: float, fixed_s: float | No
 def length_within(sort: Sort, rounds: Sequence[Round], left_s: float, waiting: int) -> int:
     """Return how long a round tests, so that the search ends on time and has time for the ``waiting`` other sorts."""
     available_s = left_s / (1 + waiting) - _overhead_s(sort, rounds)
-    return math.floor(min(next_length_s(rounds), max(available_s, sort.shortest_s)))
+    return math.floor(min(max(next_length_s(rounds), sort.wanted_s), max(available_s, sort.shortest_s)))
 
 
 def _overhead_s(sort: Sort, rounds: Sequence[Round]) -> float:

@@ -84,6 +84,7 @@ class Sort(ABC):
         is_urgent: whether the sort, whenever it can draw, precedes the sorts that share the time.
         weight: multiplies its share of the time.
         shortest_s: the shortest testing time in which a round can reach a verdict.
+        wanted_s: if the search has the time, a round tests for at least so long.
         overhead_s: the estimate for the rest of a round's time, until the search has measured it.
     """
 
@@ -97,6 +98,7 @@ class Sort(ABC):
     is_urgent: ClassVar[bool] = False
     weight: ClassVar[int] = 1
     shortest_s: ClassVar[int] = 45
+    wanted_s: ClassVar[int] = 0
     overhead_s: ClassVar[int] = 35
 
     @abstractmethod

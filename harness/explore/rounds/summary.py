@@ -199,9 +199,24 @@ def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFindin
                 compared=len(compared),
                 steps=finding.steps or _steps_in(scenario if finding.program else ""),
                 doubts=finding.doubts,
+                found_s=_found_s(finding, rounds),
             )
         )
     return sorted(findings, key=lambda finding: finding.code != ExitCode.ANOMALY)
+
+
+def _found_s(finding: Finding, rounds: Sequence[Round]) -> float | None:
+    """Return for how long the rounds had tested when they first met a finding; None if none has recorded that."""
+    before_s = 0.0
+    for round_ in sorted(rounds, key=lambda round_: round_.number):
+        is_there = any(
+            each.key == finding.key or (finding.match and each.match == finding.match) for each in round_.findings
+        )
+        if is_there:
+            at_s = round_.first_s.get(finding.match or finding.name)
+            return None if at_s is None else round(before_s + at_s, 1)
+        before_s += round_.testing_s
+    return None
 
 
 def _steps_in(file: str) -> int:

@@ -84,6 +84,7 @@ class Round(msgspec.Struct):
         only_fell_short: whether the round is unknown only for too few operations or faults, a check out of time, or an
             accepted bug.
         permitted_loss: the transfers that its disaster has lost, if TiKV permits that.
+        first_s: when its run first had each anomaly, by the id of the known bug that it matches, or else by its name.
     """
 
     number: int
@@ -108,6 +109,7 @@ class Round(msgspec.Struct):
     line_counts: LineCounts | None = None
     only_fell_short: bool = False
     permitted_loss: str = ""
+    first_s: dict[str, Seconds] = {}
 
     @property
     def has_verdict(self) -> bool:

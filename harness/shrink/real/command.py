@@ -5,11 +5,12 @@ import functools
 import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.check.findings import anomalies_by_sort, sort_of
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.capabilities import declared
 from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, OWN_COMMANDS, RUN, SERVERS, RunSpec
@@ -25,7 +26,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.storm.entries import STORM_RECORD, read_storm
-from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_text, write_scenario
 from quorumquake.harness.run.stored import check_of
@@ -49,6 +50,24 @@ _SHORTEST_S: Final = 10
 _MOST_ERRORS: Final = 3  # runs in a row that the environment ends
 
 
+class Order(NamedTuple):
+    """What a capability gets to shrink a run in its own way. It returns an exit code, or None to leave the run.
+
+    Attributes:
+        plan: returns the plan of the same run on a new cluster in Docker, without faults.
+        new_folder: creates the folder of the search.
+        deadline: by the machine's monotonic clock.
+        typed: the options from the command line.
+    """
+
+    source: RunFolder
+    results: Results
+    plan: Callable[[], Plan]
+    new_folder: Callable[[], RunFolder]
+    deadline: float
+    typed: Mapping[str, Any]
+
+
 def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], save_scenario: Path | None) -> ExitCode:
     """Search for a smaller scenario with the finding of a real run, print the result, and return the exit code.
 
@@ -60,10 +79,21 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     deadline = machine_clock.monotonic() + _PLANNED_SHARE * asked.time_limit_s
     results = read_results(source)
     sort, anomaly = _finding_to_shrink(source, spec, results)
+    of_runs = {name: typed[name] for name in CLIENT | OWN_COMMANDS | SERVERS if name in typed}
+    usual_out = spec.out if Path(spec.out).is_dir() else RUN["out"].default  # explore removes a round's folder
+    new_folder = functools.partial(RunFolder.create, Path(typed.get("out", usual_out)), "shrink", f"seed{spec.seed}")
+
+    def plan() -> Plan:
+        scenarios = VariantScenarios(spec, options_in_docker(spec, read_description(source), of_runs))
+        return plan_run(scenarios.scenario(Variant(frozenset())).spec)
+
+    order = Order(source, results, plan, new_folder, deadline, {**typed, "save-scenario": save_scenario})
+    for shrinker in declared("shrinkers"):
+        if (code := shrinker(order)) is not None:
+            return code
     length_s = _run_length_s(spec, anomaly, asked)
     if save_scenario and not save_scenario.parent.is_dir():
         raise UsageError(f"--save-scenario: there is no folder {save_scenario.parent}")
-    of_runs = {name: typed[name] for name in CLIENT | OWN_COMMANDS | SERVERS if name in typed}
     options = options_in_docker(spec, read_description(source), of_runs) | {"time-limit": length_s}
     options |= options_that_fail(anomaly.name)
     scenarios = VariantScenarios(spec, options)
@@ -75,8 +105,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         say(f"the new clusters cannot have these faults of the run: {listed(lacking)}")
     scenario_of = functools.cache(scenarios.scenario)
     scenario_of(Variant(frozenset(kinds)))  # refuses wrong options before the search has a folder
-    usual_out = spec.out if Path(spec.out).is_dir() else RUN["out"].default  # explore removes a round's folder
-    folder = RunFolder.create(Path(typed.get("out", usual_out)), "shrink", f"seed{spec.seed}")
+    folder = new_folder()
     say(f"looking for {sort} in runs of {length_s:g} s on new clusters in Docker, with {options['version']}")
     say(f"starting from {count(len(kinds), 'kind')} of faults; recording to {folder.path}")
 

@@ -38,6 +38,13 @@ def test_a_row_that_stays_lost_is_new_beside_the_known_bugs():
     assert "" in causes(with_answer(entries, scan, rows=scan.rows[1:]))
 
 
+def test_a_frequent_bug_hides_no_other_one_with_the_same_anomaly():
+    entries = recorded("bugs-rename")
+    scan = next(each for each in statements(entries, Read) if each.intent.way == TABLE_SCAN)
+    anomalies = judge([*recorded("bugs-list") * 6, *with_answer(entries, scan, rows=scan.rows[1:])]).anomalies
+    assert "" in {each.about.kind for each in anomalies if each.name == "rows-differ"}
+
+
 @pytest.mark.parametrize(
     ("cause", "without_trigger"),
     [

@@ -21,6 +21,7 @@ from quorumquake.harness.records.schema.entries import (
     End,
     Outcome,
     Read,
+    Row,
     Separate,
     Show,
     Start,
@@ -257,6 +258,18 @@ def test_lost_answers_cause_no_anomaly(data, name):
 def test_only_an_exchange_excuses_the_rows_that_it_moves(sound):
     (separation,) = statements(sound, Separate)
     assert "rows-differ" in judge(with_answer(sound, separation, intent=None)).counts
+
+
+def test_a_shared_value_may_collide_with_a_row_that_the_same_statement_changes_later(sound):
+    """TiDB checks unique values row by row."""
+    update = first_write(sound, "UPDATE")
+    one, two = Row(-901, 901, 0, 0, 9001), Row(-902, -1, 0, 0, 9002)
+
+    def refused(u):
+        swap = Write([one, two], [one._replace(u=u, ver=9003), two._replace(u=902, ver=9004)], 2)
+        return "false-duplicate" in judge(with_answer(sound, update, intent=swap, **DUPLICATE)).counts
+
+    assert (refused(-1), refused(-2)) == (False, True)
 
 
 def test_a_change_without_an_answer_or_a_job_may_have_happened(sound):

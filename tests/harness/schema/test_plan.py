@@ -7,22 +7,40 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
+from quorumquake.checkers.schema.episodes import Episode, Flaw
+from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.cluster.sql import mysql
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.deep_run import round_spec, summarise_run
+from quorumquake.harness.explore.rounds.draw import draw_next, draw_sample
+from quorumquake.harness.explore.rounds.left_out import leave_out_triggers
 from quorumquake.harness.explore.rounds.order import RoundOrder
-from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
-from quorumquake.harness.records.schema.entries import GROUPS
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.survey import _possible_nemeses
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.explore.rounds.time_limit import TimeLimit
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.schema.entries import GROUPS, Read
 from quorumquake.harness.records.schema.shape import PARTITIONS, Index, edited, parts
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import Finished
+from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.schema.draws import Clauses, draw_setting
 from quorumquake.harness.schema.episode import play
+from quorumquake.harness.schema.feature import SchemaEpisodes
 from quorumquake.harness.schema.rounds import SchemaChanges
+from quorumquake.harness.schema.script import first_scripts
 from quorumquake.harness.schema.session import Servers
-from tests.support.episodes import judge
+from tests.support.episodes import judge, recorded, statements
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 
@@ -57,6 +75,61 @@ def test_explore_schema_begins_without_faults_and_then_alternates(tmp_path):
     assert {(spec.workload, spec.docker.tidb, spec.only_new) for spec in specs} == {("schema", 2, True)}
     assert ["ddl-owner" in spec.nemesis for spec in specs] == [False, True, False, True]
     assert len({spec.seed for spec in specs}) == 4
+
+
+@pytest.mark.long
+def test_a_search_of_ten_minutes_is_one_long_round_with_any_seed(tmp_path):
+    for seed in range(20):
+        tally = RoundsTally(seed, "schema", {"tidb": 2, "version": "v8.5.8"})
+        sample = RoundOrder(0, draw_sample(tally), 90, tally.given)  # as before the first round
+        tally.nemeses, _ = _possible_nemeses(sample, plan_run(round_spec(sample)).spec)
+        source = Rounds(tmp_path, tally, None, (), limit=TimeLimit(600))
+        calm, with_faults = (source.draw(SimpleNamespace(address="")).args[0] for _ in range(2))
+        assert (calm.length_s > 400, calm.recipe.nemeses) == (True, ())
+        assert SchemaChanges().plan(with_faults, str(tmp_path)).schedule.faults
+
+
+@pytest.mark.long
+def test_a_search_lists_each_bug_with_the_load_that_it_took(tmp_path):
+    record, tally = RunRecord(None, {"TiDB": ["8.5.8"]}), RoundsTally(1, "schema", {"tidb": 2})
+    for number, name in enumerate(("bugs-list", "bugs-partition-by"), start=1):
+        verdict = judge(recorded(name))
+        verdict.anomalies = [replace(a, recognition=recognise_anomaly(a, record, {})) for a in verdict.anomalies]
+        results = Results(valid=False, exit_code=1, verdicts=[verdict])
+        finished = Finished(
+            RunFolder(tmp_path),
+            results,
+            History.from_ops([Op(0, 0, NEMESIS, INFO, "heal-all", {})] * 2),
+            ExitCode.ANOMALY,
+        )
+        ended = summarise_run(RoundOrder(number, Recipe("schema", 1, sort="schema"), 100, {}), finished)
+        tally.rounds.append(replace(ended, testing_s=100))
+    findings = summarise_search(tmp_path, tally, ExitCode.ANOMALY).findings
+    found_s = {finding.recognised.id: int(finding.found_s) for finding in findings}
+    assert len(found_s) == 5
+    assert (found_s["cached-partition"], found_s["empty-global-index"]) == (18, 100 + 76)
+
+
+@pytest.mark.parametrize(("given", "replaces"), [({}, "off"), ({"workload-opt": {"replaces": "on"}}, "on")])
+def test_only_new_leaves_out_the_trigger_whose_late_effects_no_record_proves(given, replaces, tmp_path):
+    tally = RoundsTally(1, "schema", {"tidb": 2, "only-new": True} | given)
+    said = " ".join(leave_out_triggers(tally, "v8.5.8"))
+    plan = SchemaChanges().plan(RoundOrder(1, Recipe("schema", 1), 90, tally.given), str(tmp_path))
+    assert plan.spec.workload_options["replaces"] == replaces
+    assert ("REPLACE" in said, "REPLACE" in " ".join(features_of(plan.spec).get(SchemaEpisodes).notes())) == (
+        True,
+        replaces == "off",
+    )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sql", ["SELECT 1 INTO OUTFILE '/tmp/x'", "SELECT 1; system id", "SELECT 1\nDROP TABLE t"])
+def test_a_replay_sends_no_stored_statement_that_the_workload_could_not_have_written(sql):
+    entries = recorded("sound")
+    last = replace(statements(entries, Read)[-1], sql=sql)
+    episode = Episode(entries[0], [*entries, last])
+    with pytest.raises(UsageError, match="never sends"):
+        next(first_scripts(episode, Flaw("rows-differ", last, "", "", "")))
 
 
 @pytest.mark.parametrize(("given", "is_drawn"), [({}, False), ({"tidb": 2}, True)])

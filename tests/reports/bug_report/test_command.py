@@ -7,6 +7,7 @@ import zipfile
 import pytest
 from markdown_it import MarkdownIt
 
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region
@@ -14,6 +15,7 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.bug_report.archive import PackedRun, pack_run
 from quorumquake.reports.bug_report.markdown import ISSUE_BYTES, IssueFacts, issue_text
 from quorumquake.reports.shrink.result import ShrinkResult, TriedVariant
+from quorumquake.reports.shrink.scripts import ShrunkScript, ShrunkScripts
 from quorumquake.reports.story.model import (
     Crash,
     Step,
@@ -24,6 +26,7 @@ from quorumquake.reports.story.model import (
     VersionRow,
     VersionTable,
 )
+from quorumquake.reports.words.verdicts import leading_anomaly
 from tests.support.relabelled_runs import USERS_CLUSTER, edit_json, invalid_run_on_users_cluster
 
 PEM = ["-----BEGIN EC PRIVATE KEY-----", "private-bytes", "-----END EC PRIVATE KEY-----"]
@@ -90,6 +93,28 @@ def test_secrets_always_stay_out_and_a_users_cluster_unless_asked(copy_of_invali
     with zipfile.ZipFile(folder.path / "bug-report.zip") as archive:
         archive.extractall(tmp_path / "received")
     assert guarded(lambda: invoke(["check", str(tmp_path / "received" / "run")])) == 1
+
+
+@pytest.mark.long
+def test_the_sql_of_its_finding_is_in_the_text_and_all_sql_in_the_archive(copy_of_invalid_run, tmp_path):
+    folder = copy_of_invalid_run(tmp_path / "run")
+    name = leading_anomaly(read_results(folder)).name
+    scripts = [ShrunkScript("other", ["/* a */ DO 1;"]), ShrunkScript(name, ["/* a */ DO 2;"], 9, 5, 4)]
+    result = ShrunkScripts(scripts, 1)
+    folder.write_json(folder.path / "scripts.json", result)
+    assert bug_report(folder, "--with-cluster-details") == 0
+    text, files = published(folder)
+    assert ["DO 1;" in text, "DO 2;" in text, "4 of 5" in text, f"play.sh {name}.sql" in text] == [
+        False,
+        True,
+        True,
+        True,
+    ]
+    assert result.files().items() <= files.items()
+
+    folder.write_json(folder.path / "scripts.json", ShrunkScripts([ShrunkScript("../outside", ["DO 1;"])], 1))
+    assert bug_report(folder, "--with-cluster-details") == 0
+    assert not [*tmp_path.rglob("outside.sql"), *filter(lambda name: ".sql" in name, published(folder)[1])]
 
 
 @pytest.mark.long
