@@ -28,7 +28,7 @@ class Schema(Bank):
     OPTIONS = (
         WorkloadOption("changes", _ALL, f"the changes to draw, joined by +: {', '.join(GROUPS)}"),
         WorkloadOption("episode", 0, "plays only the episode of this number, again and again"),
-        WorkloadOption(REPLACES, "on", "whether writers also send REPLACE while partitions change", ("on", "off")),
+        WorkloadOption(REPLACES, "on", "whether REPLACE and upserts run while partitions change", ("on", "off")),
         *(option for option in Bank.OPTIONS if option.name in ("accounts", "total", "max_transfer", "read_share")),
     )
 

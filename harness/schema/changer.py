@@ -41,7 +41,7 @@ class Surroundings(Protocol):
     """The run around the episodes."""
 
     def may_replace(self) -> bool:
-        """Return whether the writers may send REPLACE while partitions change."""
+        """Return whether the writers may send REPLACE and upserts while partitions change."""
         ...
 
     def is_over(self) -> bool:

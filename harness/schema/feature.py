@@ -52,7 +52,7 @@ class SchemaEpisodes(RecordedCheck, LimitsSafePoint):
     def notes(self) -> list[str]:
         if self.spec.only_new and self.spec.workload_options.get(REPLACES) == "off":
             link = shipped_findings()[REPLACE_DUPLICATE].link
-            return [f"untested, because of a known bug: REPLACE while partitions change ({link})"]
+            return [f"untested, because of a known bug: REPLACE and upserts while partitions change ({link})"]
         return []
 
     def refuse(self, workload: Workload) -> None:

@@ -89,7 +89,7 @@ class Replay:
         self._txns: dict[str, _Txn] = {}
         self._live: set[Row] = set()
         self._holders = ["holder-1", "holder-2"]  # the first one holds the jobs, if any does
-        self._sent: dict[int, tuple[Statement, asyncio.Task[object]]] = {}  # the changes that run
+        self._sent: dict[int, tuple[Statement, asyncio.Future[Any]]] = {}  # the changes that run
         self._passed: dict[int, int] = {}
         self.played: list[tuple[int, Step]] = []
         self.pauses: list[Pause] = []
@@ -205,7 +205,7 @@ class Replay:
         is_first, version = not self._sent, self._jobs.version
         intent = Change(change.number, change.kind, edits, change.group)
         sending = self._session(statement.session).run(self._jobs.marked(sql, change.number), intent, limit_s=None)
-        task = asyncio.ensure_future(asyncio.gather(sending, return_exceptions=True))
+        task = asyncio.gather(sending, return_exceptions=True)
         self._sent[change.number] = statement, task
         await self._wait(
             lambda: self._jobs.version > version if is_first else task.done() or change.number in self._jobs.ids

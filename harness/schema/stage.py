@@ -30,7 +30,7 @@ class Stage:
         side: the table that has a part of the rows after an exchange; empty if there is none.
         events: how many ``step``s the jobs have taken; how many ``change``s, ``audit``s and ``commit``s have ended.
         pause_s: the pause of each session of the load between its transactions.
-        may_replace: whether the writers may send REPLACE while partitions change.
+        may_replace: whether the writers may send REPLACE and upserts while partitions change.
         is_over: whether the load should end.
     """
 

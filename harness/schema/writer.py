@@ -176,7 +176,8 @@ class Writer:
         may_collide = any(new.u in _TWINS for new in (*(new for _, new in plan.changed), *plan.inserted))
         keeps_key = all(getattr(old, name) == getattr(new, name) for old, new in plan.changed for name in key.columns)
         verb = draw.choice(("UPDATE", "UPDATE", "UPDATE", "REPLACE", "INSERT"))
-        if not key.is_unique or may_collide or not keeps_key or self._style == "guarded":
+        is_left_out = PARTITIONS in self._stage.pending and not self._stage.may_replace
+        if is_left_out or not key.is_unique or may_collide or not keeps_key or self._style == "guarded":
             verb = "UPDATE"
         for pairs in self._batches(plan.changed):
             old, new = [old for old, _ in pairs], [new for _, new in pairs]
@@ -206,8 +207,6 @@ class Writer:
 
     async def _insert(self, verb: str, old: list[Row], new: list[Row]) -> None:
         """Insert or replace rows. An INSERT with ``old`` rows is an upsert. TiDB counts a replaced row twice."""
-        if PARTITIONS in self._stage.pending and not self._stage.may_replace:
-            verb = "INSERT"
         first = 0 if new[0].id else 1
         names = Row._fields[first:]
         rows = ", ".join([marks(len(names))] * len(new))

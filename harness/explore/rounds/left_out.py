@@ -112,7 +112,7 @@ TRIGGERS: Final = (
     # A run proves the error of the REPLACE. If that succeeds, it may leave a copy of its row, which shows much later.
     Trigger(
         "replace-false-duplicate",
-        "REPLACE while partitions change",
+        "REPLACE and upserts while partitions change",
         _RUNS,
         workload="schema",
         workload_option="replaces",
