@@ -72,6 +72,7 @@ class TikvCluster(HostCluster):
         self.arrangement: Arrangement | None = None
         self._client = client
         self._leading: set[int] = set()  # the stores that the placement rules allow to lead; empty: all
+        self._is_new = False
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""
@@ -107,6 +108,7 @@ class TikvCluster(HostCluster):
         Raises:
             EnvironmentFailure: the cluster does not start.
         """
+        self._is_new = boot
         self.servers.exits.begin()
         check = partial(self.servers.check, on_step)
         stores = len(self.servers.of("tikv"))
@@ -130,7 +132,7 @@ class TikvCluster(HostCluster):
         if self.arrangement and self.arrangement.rules:
             on_step("placing the replicas by the placement rules")
             self._leading = await self.arrangement.place_replicas()
-        await self._split(split_keys, on_step, is_new=boot)
+        await self._split(split_keys, on_step)
         with contextlib.suppress(PdError):
             self.facts["pd_version"] = await self.api.version()
             self.facts["stores"] = {
@@ -143,13 +145,13 @@ class TikvCluster(HostCluster):
         await self.client_links.open(server.host for server in self.servers)
         await self.pd.look()
 
-    async def _split(self, keys: Sequence[bytes], on_step: OnStep, *, is_new: bool) -> None:
+    async def _split(self, keys: Sequence[bytes], on_step: OnStep) -> None:
         if not keys:
             return
         on_step("splitting regions and spreading their leaders")
         await split_at(self.api, keys)
         check = partial(self.servers.check, on_step)
-        await wait_until_ready(self.api, len(self.servers.of("tikv")), check, is_new=is_new)
+        await wait_until_ready(self.api, len(self.servers.of("tikv")), check, is_new=self._is_new)
         refusing = await spread_leaders(self.api, keys, self._leading)
         self.pd.keep_borders(keys)
         with contextlib.suppress(PdError):
@@ -160,7 +162,7 @@ class TikvCluster(HostCluster):
                 )
 
     async def _split_later(self, keys: Sequence[bytes], on_step: OnStep) -> None:
-        await self._split(keys, on_step, is_new=False)
+        await self._split(keys, on_step)
         with contextlib.suppress(PdError):
             self.facts["regions"] = len(await self.api.regions())
         await self.pd.look()
