@@ -146,11 +146,12 @@ class Agenda(Part):
     def begin(self, name: str, trial: Trial) -> Trial | None:
         done, _ = self._places[name]
         needed_s = done.step.own_s(self._trial(name)) if done.step.is_required else self.expected_s(done.step)
-        if (left_s := self._timed(name).ends_at - machine_clock.monotonic()) <= needed_s:
+        timed = self._timed(name)
+        if (left_s := timed.ends_at - machine_clock.monotonic()) <= needed_s:
             return None
         say(f"{printable(name)} begins; {minutes(left_s)} of the budget are left")
         self._open(done)
-        return self._timed(name)
+        return timed
 
     @override
     def tries_again(self, name: str, outcome: RunOutcome) -> bool:

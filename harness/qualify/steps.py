@@ -86,7 +86,7 @@ class Step:
     @property
     def has_tidb(self) -> bool:
         """Whether its clients use SQL."""
-        return any(spec.docker and spec.docker.tidb for spec in self.specs)
+        return any(spec.through_tidb for spec in self.specs)
 
     @property
     def overhead_s(self) -> float:

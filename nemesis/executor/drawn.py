@@ -87,14 +87,14 @@ class Drawn(Policy):
     @override
     def begin(self, entry: AgendaEntry, now: int) -> Op:
         self._begun[entry.op.f] += 1
-        if FAULTS[entry.fault.kind].recovery_ms and not self._is_on_tidb(entry.fault):
+        if self._needs_recovery(entry.fault):
             self.disturb(now)
         return entry.op
 
     @override
     def complete(self, entry: AgendaEntry, done: Op) -> None:
         fault, kind = entry.fault, FAULTS[entry.fault.kind]
-        if kind.recovery_ms and not self._is_on_tidb(fault):
+        if self._needs_recovery(fault):
             self.disturb(done.time)
         if entry.is_injection and done.value["evidence"].get("verified"):
             self._verified.add(self._sort_of(fault))
@@ -166,6 +166,10 @@ class Drawn(Policy):
     def _is_on_tidb(self, fault: PlannedFault) -> bool:
         nodes = fault.plan.get("nodes")
         return bool(nodes) and self._tidbs.issuperset(nodes)
+
+    def _needs_recovery(self, fault: PlannedFault) -> bool:
+        """Return whether later faults wait until the clients have recovered from this one."""
+        return bool(FAULTS[fault.kind].recovery_ms) and not self._is_on_tidb(fault)
 
     def _sort_of(self, fault: PlannedFault) -> tuple[str, bool]:
         """Return its kind and layer: the kill of a TiDB does not stand for that of a store."""
